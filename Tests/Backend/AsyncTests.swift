@@ -91,7 +91,7 @@ struct AsyncTests {
     #expect(try entries(database) == 1)
   }
 
-  @Test func errorsReachTheCaller() async throws {
+  @Test func asyncCallsThrowClosureDiskAndClosedErrors() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     await #expect(throws: Abandoned.self) {
@@ -108,7 +108,7 @@ struct AsyncTests {
     await #expect(throws: DatabaseError.closed) { try await database.syncAsync() }
   }
 
-  @Test func theThreadDoesNotKeepTheFileOpen() async throws {
+  @Test func theAsyncThreadDoesNotKeepTheFileOpen() async throws {
     let directory = try TemporaryDirectory()
     for i in 0..<20 {
       let count = try await Database.open(directory.file("db")).updateAsync(.durable) { update in

@@ -4,12 +4,12 @@ import CNeedletail
 import Testing
 
 struct ChecksumTests {
-  @Test func knownValue() {
+  @Test func crc32cMatchesTheStandardCheckValue() {
     let text = Array("123456789".utf8)
     #expect(text.withUnsafeBytes { nt_crc32c(0, $0.baseAddress!, $0.count) } == 0xE306_9283)
   }
 
-  @Test func lanesAgreeWithBits() {
+  @Test func acceleratedCRCMatchesTheBitwiseCRC() {
     var random = SeededGenerator(21)
     let bytes = (0..<9000).map { _ in UInt8(truncatingIfNeeded: random.next()) }
     let lengths = Array(0..<600) + Array(1000..<1030) + Array(4070..<4110) + Array(8150..<8180) + [8990]

@@ -1,4 +1,4 @@
-// What is there after `close`, and what calls at the wrong time come to. Public names only.
+// The state after `close`, and the errors of calls at the wrong time. These tests use only the public API.
 
 import Glibc
 import NeedletailBackend
@@ -24,7 +24,7 @@ struct ClosingTests {
 
   // MARK: Durability
 
-  @Test func closingKeepsWhatWasPublished() throws {
+  @Test func closingSavesPublishedUpdates() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -34,7 +34,7 @@ struct ClosingTests {
     #expect(try count(Database.open(path)) == 1)
   }
 
-  @Test func lettingGoKeepsWhatWasPublished() throws {
+  @Test func releasingADatabaseSavesPublishedUpdates() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     for i in 1...3 {
@@ -43,10 +43,10 @@ struct ClosingTests {
     }
   }
 
-  // MARK: Readers beside a writer
+  // MARK: Readers concurrent with a writer
 
-  /// An update holds up nobody who reads: on its own thread a wait would last for ever.
-  @Test func readingInsideAnUpdate() throws {
+  /// An update blocks no reader. On the update's own thread, a wait would be a deadlock.
+  @Test func aReadInsideAnUpdateSeesTheLastCommit() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try put(database, "a")
@@ -62,7 +62,7 @@ struct ClosingTests {
     #expect(try Self.count(&reader, "new") == 0)
   }
 
-  @Test func updatesInsideAnUpdateAreRefused() throws {
+  @Test func nestedUpdatesAreRejected() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -77,7 +77,7 @@ struct ClosingTests {
 
   // MARK: After closing
 
-  @Test func nothingWorksAfterClosing() throws {
+  @Test func callsOnAClosedDatabaseThrowClosed() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try put(database, "a")
@@ -91,7 +91,7 @@ struct ClosingTests {
     #expect(database.statistics.readers == 0)
   }
 
-  /// A snapshot that is open when the database closes stays whole, and keeps the file until it ends.
+  /// A snapshot that is open when the database closes stays intact, and keeps the file open until it ends.
   @Test func snapshotsOutliveClosing() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
@@ -111,8 +111,8 @@ struct ClosingTests {
     #expect(try count(Database.open(path)) == 1)
   }
 
-  /// Readers on other threads, pinning and unpinning all the while, meet a closing database: each sees its tree or `closed`.
-  @Test func closingBesideReaders() throws {
+  /// Readers on other threads pin and unpin while the database closes. Each read sees its tree or throws `closed`.
+  @Test func closingIsSafeDuringConcurrentReads() throws {
     let directory = try TemporaryDirectory()
     for round in 0..<20 {
       let path = directory.file("db\(round)")
@@ -136,7 +136,7 @@ struct ClosingTests {
     }
   }
 
-  @Test func aReadOnlyDatabaseSaysSo() throws {
+  @Test func aReadOnlyDatabaseRejectsWrites() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     try put(Database.open(path), "a")
@@ -146,9 +146,9 @@ struct ClosingTests {
     #expect { try put(database, "b") } throws: { "\($0)".contains("was opened read-only") }
   }
 
-  /// A forked child has the parent's file and a copy of its state: it must not write, nor read pages that the parent's
-  /// writer does not know to be read. Its end leaves the file alone.
-  @Test func aForkedChildIsRefused() throws {
+  /// A forked child has the parent's file and a copy of its state. It must not write, and must not read, because the
+  /// parent's writer does not know its pins. The child's exit leaves the file unchanged.
+  @Test func aForkedChildCannotUseTheDatabase() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -170,8 +170,8 @@ struct ClosingTests {
     #expect(try count(database) == 2)
   }
 
-  /// An update whose closure forks returns twice. What the child did is nothing.
-  @Test func aForkInsideAnUpdate() throws {
+  /// An update whose closure forks returns twice. The child's edits have no effect.
+  @Test func aChildForkedInsideAnUpdateCommitsNothing() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try put(database, "a")
@@ -179,7 +179,7 @@ struct ClosingTests {
     do {
       try database.update(.durable) { update in
         child = forkProcess()
-        // More than there is room for.
+        // The child's value exceeds the file's free space.
         let value = [UInt8](repeating: 1, count: child == 0 ? 4 << 20 : 1)
         let key = Array((child == 0 ? "child" : "parent").utf8)
         try update.put(key.span.bytes, value.span.bytes, in: update.tree("t"))

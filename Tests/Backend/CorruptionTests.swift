@@ -1,5 +1,6 @@
-// Damaged pages. Reads give typed errors or answers, never a trap, a hang or a look outside the file; an edit never copies
-// damage under a new checksum; and the checker names every kind of structural damage, also where checksums match.
+// Corrupt pages. A read returns a result or a typed error; it never traps, hangs or reads outside the file. An edit
+// never copies corruption under a new checksum. The checker names every kind of structural corruption, even if the
+// checksums match.
 
 import Glibc
 import Testing
@@ -17,13 +18,13 @@ struct CorruptionTests {
     ]
   }
 
-  /// Damage as disks do it: no checksum matches.
-  @Test(arguments: seeds(6)) func randomDamage(seed: UInt64) throws {
+  /// Corruption as a disk causes it: the checksum does not match.
+  @Test(arguments: seeds(6)) func randomPageCorruptionNeverTraps(seed: UInt64) throws {
     try damage(seed: seed, seals: false)
   }
 
-  /// Damage that comes with a matching checksum must not take the process down either.
-  @Test(arguments: seeds(6)) func sealedDamage(seed: UInt64) throws {
+  /// Corruption with a matching checksum must not crash the process either.
+  @Test(arguments: seeds(6)) func corruptionWithAValidChecksumNeverTraps(seed: UInt64) throws {
     try damage(seed: seed, seals: true)
   }
 
@@ -54,7 +55,7 @@ struct CorruptionTests {
               page.setU16(
                 i, [0, 1, 8, 31, 32, 33, 0x7FFF, 0x8000, 65535, pageSize - 1, pageSize - 4][random.below(11)])
             }
-          default:  // everything behind the header
+          default:  // everything after the header
             for i in headerSize..<pageSize {
               page.storeBytes(of: UInt8(random.below(256)), toByteOffset: i, as: UInt8.self)
             }
@@ -67,8 +68,8 @@ struct CorruptionTests {
     }
   }
 
-  /// Every byte of every page of every kind counts: the checker or the open sees one flipped bit anywhere.
-  @Test func everyFlippedBitIsSeen() throws {
+  /// The checksum covers every byte of a page, so the checker or the open detects one flipped bit anywhere.
+  @Test func theCheckerDetectsABitFlipInAnyByteOfATreePage() throws {
     let patient = try Patient(pageSize: 512)
     var random = SeededGenerator(3)
     for (kind, pages) in Self.kinds(patient) where kind != "meta" {
@@ -89,9 +90,9 @@ struct CorruptionTests {
     }
   }
 
-  /// An edit that meets a damaged page fails: copied, it would carry a checksum again. Where reads compare checksums, they
-  /// are the first to find it.
-  @Test(arguments: [true, false]) func editsDoNotLaunderDamage(verifiesReads: Bool) throws {
+  /// An edit of a corrupt page must fail, because a copy would get a valid checksum. If reads verify checksums, the
+  /// read detects the corruption first.
+  @Test(arguments: [true, false]) func editsOfACorruptLeafFail(verifiesReads: Bool) throws {
     let patient = try Patient(pageSize: 512)
     var refusals = 0
     for id in patient.find(.leaf) {
@@ -122,7 +123,7 @@ struct CorruptionTests {
     #expect(refusals > 20)
   }
 
-  /// A failed delete has deleted nothing, also when the damage is in a neighbour it wanted to merge with.
+  /// A failed delete removes nothing, even if the corruption is in the neighbour that it tried to merge with.
   @Test func failedEditsChangeNothing() throws {
     let patient = try Patient(pageSize: 512)
     var failures = 0
@@ -147,8 +148,9 @@ struct CorruptionTests {
     #expect(failures > 10)
   }
 
-  /// A key outside the tree's prefix changes both spines; damage on the second must show before the first is changed.
-  @Test func failedPutOutsideThePrefix() throws {
+  /// A key outside the tree's prefix changes both spines. Corruption on the second must be detected before the first
+  /// changes.
+  @Test func aFailedPutOutsideTheTreePrefixChangesNothing() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "spine", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }
@@ -168,7 +170,7 @@ struct CorruptionTests {
     #expect(try database.check().problems.map { $0.reason } == [.checksum])
   }
 
-  @Test func truncatedAndForeignFiles() throws {
+  @Test func openRejectsTruncatedAndForeignFiles() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -195,8 +197,9 @@ struct CorruptionTests {
     #expect(throws: DatabaseError.self) { try Database.open(directory.file("missing/db")) }
   }
 
-  /// The newest checkpoint's meta page is damaged after the fact; pages of the one before may have been used again.
-  @Test(arguments: seeds(8)) func damagedNewestMeta(seed: UInt64) throws {
+  /// The newest checkpoint's meta page is corrupted later. Pages of the previous checkpoint may have been reused by
+  /// then.
+  @Test(arguments: seeds(8)) func aCorruptNewestMetaPageGivesAnIntactCheckpointOrAnError(seed: UInt64) throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "rot", options: options(pageSize: 512))
     let workload = Workload(seed: seed, store: store, database: database, state: ModelState())
@@ -218,7 +221,7 @@ struct CorruptionTests {
       let state = try #require(states.first { $0.number == number })
       try again.compare(state)
     } catch is DatabaseError {
-      // Refused: the older checkpoint is no longer whole.
+      // The open failed because the older checkpoint is no longer intact.
     }
   }
 }

@@ -1,5 +1,5 @@
-// A crash at every operation of small workloads: what opens afterwards is the last acknowledged checkpoint or the one at
-// work, whole, with no page leaked, and goes on from there, also when the recovery crashes in its turn.
+// A crash at every operation of small workloads. Recovery opens the last acknowledged checkpoint or the one in flight,
+// intact and with no leaked page. The database then accepts writes, even if the recovery crashes too.
 
 import Testing
 
@@ -9,7 +9,7 @@ import Testing
 /// Opens crash images and compares. The first failure is kept and ends the exploration.
 final class CrashExplorer {
   private(set) var images = 0
-  /// Those of recoveries that crashed in their turn.
+  /// The number of images that come from crashes during recovery.
   private(set) var deeper = 0
   private(set) var failure: String?
   private var random: SeededGenerator
@@ -89,22 +89,22 @@ final class CrashExplorer {
 }
 
 struct CrashTests {
-  @Test(arguments: seeds(12)) func everyOperation(seed: UInt64) throws {
+  @Test(arguments: seeds(12)) func aCrashAtAnyOperationRecoversACheckpoint(seed: UInt64) throws {
     try explore(seed: seed, steps: 14, pageSize: seed % 5 == 0 ? 1024 : 512, largeValues: false)
   }
 
-  /// Values that make the file grow.
-  @Test(arguments: seeds(3)) func growing(seed: UInt64) throws {
+  /// Large values make the file grow.
+  @Test(arguments: seeds(3)) func aCrashDuringFileGrowthRecoversACheckpoint(seed: UInt64) throws {
     try explore(seed: seed &+ 1000, steps: 10, pageSize: seed % 2 == 0 ? 4096 : 512, largeValues: true)
   }
 
-  /// Batches that go to the file in parts, cut off at each write.
-  @Test(arguments: seeds(4)) func spilling(seed: UInt64) throws {
+  /// Batches spill to the file in parts, and a crash interrupts each write.
+  @Test(arguments: seeds(4)) func aCrashDuringASpillRecoversACheckpoint(seed: UInt64) throws {
     try explore(seed: seed &+ 2000, steps: 7, pageSize: 512, largeValues: seed % 4 == 0, spills: true)
   }
 
   /// Checkpoints that sync in steps, with batches between the steps.
-  @Test(arguments: seeds(4)) func pacedCheckpoints(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func pacedCheckpointsSurviveEveryCrash(seed: UInt64) throws {
     try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
   }
 
@@ -114,8 +114,8 @@ struct CrashTests {
       overlaps: true)
   }
 
-  /// A disk that copies on write, full now and then: what finds no room is as if it had not been tried.
-  @Test(arguments: seeds(8)) func fullNowAndThen(seed: UInt64) throws {
+  /// A copy-on-write disk is full at random times. An operation that finds no free space has no effect.
+  @Test(arguments: seeds(8)) func anIntermittentlyFullDiskKeepsTheDatabaseCrashSafe(seed: UInt64) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "full", options: options(pageSize: 512, spills: seed % 2 == 0))
@@ -138,8 +138,8 @@ struct CrashTests {
     #expect(refusals > 0, "seed \(seed)")
   }
 
-  /// What a killed process left opens on a full disk: it is read, and written as soon as there is room.
-  @Test(arguments: seeds(4)) func startsOnAFullDisk(seed: UInt64) throws {
+  /// The file of a killed process opens on a full disk. Reads work at once, and writes work when there is free space.
+  @Test(arguments: seeds(4)) func aCrashedDatabaseOpensOnAFullDisk(seed: UInt64) throws {
     let store = SimulatedPageStore()
     let first = try Database(store: store, path: "first", options: options(pageSize: 512))
     let workload = Workload(seed: seed, store: store, database: first, state: ModelState())
@@ -173,7 +173,7 @@ struct CrashTests {
     #expect(explorer.failure == nil, "seed \(seed)")
   }
 
-  @Test(arguments: [512, 4096, 8192, 65536]) func creation(pageSize: Int) throws {
+  @Test(arguments: [512, 4096, 8192, 65536]) func aCrashDuringCreationRecoversAnEmptyDatabase(pageSize: Int) throws {
     let explorer = CrashExplorer(seed: 7, pageSize: pageSize)
     for _ in 0..<3 {
       let fresh = SimulatedPageStore()
@@ -186,8 +186,9 @@ struct CrashTests {
     #expect(explorer.images > 60)
   }
 
-  /// NEEDLETAIL_IMAGES crash images at the least, and how many there were.
-  @Test(.enabled(if: setting("NEEDLETAIL_IMAGES") != nil, "NEEDLETAIL_IMAGES is not set")) func soak() throws {
+  /// Checks at least NEEDLETAIL_IMAGES crash images, and prints their number.
+  @Test(.enabled(if: setting("NEEDLETAIL_IMAGES") != nil, "NEEDLETAIL_IMAGES is not set"))
+  func soakRecoversEveryCrashImage() throws {
     let wanted = setting("NEEDLETAIL_IMAGES") ?? 0
     let first = seeds(1)[0] &+ 10_000
     var (images, deeper, violations, seed) = (0, 0, 0, first)
@@ -257,8 +258,8 @@ struct CrashTests {
     return explorer
   }
 
-  /// Each area of the bitmap must get what changed since that area was written, not since the last checkpoint.
-  @Test func bothAreasKnowTheirChanges() throws {
+  /// Each bitmap area must receive the changes since that area was written, not since the last checkpoint.
+  @Test func eachBitmapAreaTracksItsOwnChangedGroups() throws {
     var pages = PublishedPages(FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 8192))
     for area in [0, 1] { _ = pages.takeChangedGroups(area: area) }
     pages.set([PageID(100)], isLive: true) { ($0, 1) }
@@ -270,8 +271,9 @@ struct CrashTests {
     }
   }
 
-  /// A life that a crash undid never shares transaction numbers with the next: page headers tell the two apart.
-  @Test func transactionsAreNeverUsedTwice() throws {
+  /// An incarnation that a crash rolled back shares no transaction number with the next, so page headers distinguish
+  /// the two.
+  @Test func transactionNumbersAreNotReusedAfterACrash() throws {
     let store = SimulatedPageStore()
     var random = SeededGenerator(1)
     var database = try Database(store: store, path: "first", options: options(pageSize: 512))

@@ -1,18 +1,19 @@
-// One cursor, many seeks: near each other, where the leaf it is at tells, and far away.
+// Many seeks of one cursor: to nearby keys, which its current leaf resolves, and to distant keys.
 
 import Testing
 
 @testable import NeedletailBackend
 
 struct CursorTests {
-  /// Keys at and around `key`: itself, just behind it, and before it.
+  /// Keys at and around `key`: itself, its successor, and keys before it.
   private static func neighbours(_ key: [UInt8]) -> [[UInt8]] {
     var smaller = key
     if let last = smaller.popLast(), last > 0 { smaller += [last - 1, 255] }
     return [key, key + [0], Array(key.dropLast()), smaller]
   }
 
-  @Test(arguments: KeyShape.allCases, [512, 4096]) func oneCursorManySeeks(shape: KeyShape, pageSize: Int) throws {
+  @Test(arguments: KeyShape.allCases, [512, 4096])
+  func repeatedSeeksOfOneCursorMatchASortedArray(shape: KeyShape, pageSize: Int) throws {
     var options = DatabaseOptions()
     options.pageSize = pageSize
     let directory = try TemporaryDirectory()
@@ -30,8 +31,8 @@ struct CursorTests {
     }
   }
 
-  /// The flag of a value that has pages of its own is a length that would fit into the largest pages.
-  @Test func valuesElsewhereInTheLargestPages() throws {
+  /// Read as a length, the flag of an overflow value would fit into the largest pages.
+  @Test func aCursorReadsOverflowValuesAtTheLargestPageSize() throws {
     var options = DatabaseOptions()
     options.pageSize = 65536
     let directory = try TemporaryDirectory()
@@ -59,7 +60,7 @@ struct CursorTests {
     }
   }
 
-  /// Seeks here and there, and steps from where they led: the cursor knows its whole path.
+  /// Seeks to random keys and steps from there, which requires the cursor to know its whole path.
   private func walk(
     _ cursor: consuming Cursor, _ all: [[UInt8]], _ present: [[UInt8]], _ seed: UInt64
   ) throws {

@@ -1,5 +1,5 @@
-// Range deletions of every length from trees of several levels: what stays, what is freed, and that it costs pages, not
-// entries.
+// Range deletions of every length from trees of several levels: the remaining entries, the freed pages, and a cost per
+// page instead of per entry.
 
 import Testing
 
@@ -14,7 +14,7 @@ struct DeleteRangeTests {
   }
 
   /// Each range from each of several places, inside one batch with the tree's other edits and as a batch of its own.
-  @Test(arguments: [512, 4096]) func everyLength(pageSize: Int) throws {
+  @Test(arguments: [512, 4096]) func rangeDeletionsOfAnyLengthRemoveExactlyTheirKeys(pageSize: Int) throws {
     let count = pageSize == 512 ? 900 : 6000
     let lengths = [1, 2, 7, 15, 31, 120, 333, 700, count - 2, count - 1, count]
     for length in lengths {
@@ -36,7 +36,7 @@ struct DeleteRangeTests {
         for i in 0..<count where i < start || i >= start + length { entries[Self.key(i)] = Self.value(i) }
         try database.withSnapshot { try $0.tree(tree).compare(entries, "\(start) + \(length)") }
         try database.expectSound()
-        // Nothing is left of what was cut off but a few empty pages at the edges.
+        // Only a few empty pages at the edges remain of the deleted range.
         let report = try database.check()
         if entries.isEmpty { #expect(database.statistics.liveBytes == 0) }
         let needed = Double(report.trees[0].usedBytes) / Double(pageSize)
@@ -46,9 +46,8 @@ struct DeleteRangeTests {
     }
   }
 
-  /// As compaction does it: one range after another, each beginning where the last ended. What stays behind of each must
-  /// not add up.
-  @Test func rangesInARowLeaveNothingBehind() throws {
+  /// Compaction deletes consecutive ranges like this. The sparse pages that each range leaves must not accumulate.
+  @Test func consecutiveRangeDeletionsDoNotAccumulateSparsePages() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "range", options: options(pageSize: 512))
     let count = 4000
@@ -75,7 +74,7 @@ struct DeleteRangeTests {
     #expect(Double(report.trees[0].leafPages + report.trees[0].branchPages) < used * 3 + 12)
   }
 
-  @Test func emptyAndOpenRanges() throws {
+  @Test func emptyAndUnboundedRangesDeleteTheRightCount() throws {
     let database = try Database(store: SimulatedPageStore(), path: "range", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }
     try database.write { batch in
@@ -95,8 +94,8 @@ struct DeleteRangeTests {
     #expect(database.statistics.liveBytes == 0)
   }
 
-  /// A damaged page in the range: a typed error, and nothing is removed.
-  @Test func damageRemovesNothing() throws {
+  /// A corrupt page in the range gives a typed error, and nothing is removed.
+  @Test func aRangeDeletionOverACorruptPageRemovesNothing() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "range", options: options(pageSize: 512))
     let tree = try database.write { batch in

@@ -1,4 +1,4 @@
-// The engine as a program that embeds it sees it: public names only.
+// The engine as an embedding application sees it. These tests use only the public API.
 
 import NeedletailBackend
 import Testing
@@ -6,8 +6,8 @@ import Testing
 struct EmbeddingTests {
   private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
-  /// Letting go of a database closes it, but not before its last reader has gone.
-  @Test func lettingGoCloses() throws {
+  /// Releasing a database closes it, but only after its last reader is released.
+  @Test func aReleasedDatabaseClosesAfterItsLastReader() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     var reader: Reader? = try Database.open(path).reader()
@@ -23,7 +23,7 @@ struct EmbeddingTests {
 
   private func open(_ reader: inout Reader?) -> UInt64 { reader?.begin().transaction ?? .max }
 
-  @Test func writeReadScan() throws {
+  @Test func durableWritesCanBeReadAndScannedAfterReopening() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("fruit")
     do {
@@ -61,8 +61,8 @@ struct EmbeddingTests {
     #expect(names == ["apple", "cherry"])
   }
 
-  /// A reader finds the tree that it had last without looking for it: not where it has changed, or is there no more.
-  @Test func theTreeThatAReaderHadLast() throws {
+  /// A reader caches the tree that it used last. The cache must not be used after the tree has changed or was dropped.
+  @Test func aReadersCachedTreeFollowsUpdatesAndDrops() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     let key = bytes("key")
@@ -92,7 +92,8 @@ struct EmbeddingTests {
   }
 
   /// Strings of up to 15 bytes are stored inline, longer ones on the heap.
-  @Test(arguments: ["é", "a key that is longer than fifteen bytes"]) func stringsAndArrays(_ key: String) throws {
+  @Test(arguments: ["é", "a key that is longer than fifteen bytes"])
+  func keysAndValuesMayBeStringsArraysOrSpans(_ key: String) throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try database.update { update in
@@ -127,7 +128,7 @@ struct EmbeddingTests {
     #expect(found == [true, false])
   }
 
-  @Test func errorsAreTyped() throws {
+  @Test func invalidCallsThrowTypedErrors() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     #expect(throws: DatabaseError.inUse(path: directory.file("db"))) { try Database.open(directory.file("db")) }

@@ -1,5 +1,5 @@
-// A fault at every operation: a typed error, then a database that takes no more writes but still answers, and a disk that
-// opens as one of the states it may hold. A full disk is no fault: the batch fails and the next one works.
+// A fault at every operation gives a typed error. The database then rejects writes but still serves reads, and the disk
+// opens as one of the legal states. A full disk does not latch: the batch fails and the next one works.
 
 import Testing
 
@@ -7,12 +7,12 @@ import Testing
 @testable import NeedletailSimulator
 
 struct ErrorInjectionTests {
-  @Test(arguments: seeds(3)) func everyOperation(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aFaultAtAnyOperationLeavesARecoverableDatabase(seed: UInt64) throws {
     try everyOperation(seed, spills: false)
   }
 
-  /// Batches that go to the file in parts: a fault in one is the batch's.
-  @Test(arguments: seeds(1)) func everyOperationOfLargeBatches(seed: UInt64) throws {
+  /// Batches spill to the file in parts. A fault in one part fails the batch.
+  @Test(arguments: seeds(1)) func aFaultInASpillingBatchLeavesARecoverableDatabase(seed: UInt64) throws {
     try everyOperation(seed &* 2 &+ 1, spills: true)
   }
 
@@ -22,7 +22,7 @@ struct ErrorInjectionTests {
     let steps = largeValues ? 8 : spills ? 9 : 16
     let total = try run(seed, pageSize, steps, largeValues, spills, faults: [:]).operations
     #expect(total > 10)
-    // Values that make the file grow make slow images: a slice of their operations will do.
+    // Images with large values are slow to check, so the test samples their operations.
     let stride = largeValues ? max(1, total / 24) : 1
     var outcomes: [SimulatedPageStore.Fault: Int] = [:]
     for operation in Swift.stride(from: Int(seed) % stride, to: total, by: stride) {
@@ -71,7 +71,7 @@ struct ErrorInjectionTests {
         do {
           try workload.step()
         } catch DatabaseError.noSpace {
-          // Nothing happened, nothing is latched: what follows works.
+          // The step had no effect and latched no error, so later steps work.
           outcome.sawError = true
         }
         try workload.compareAll()
@@ -84,7 +84,7 @@ struct ErrorInjectionTests {
       for _ in 0..<2 { explorer.explore(store, level: 2, nil, workload.legal) }
     }
     if outcome.failure == nil {
-      // A batch that failed while it was written has taken pages that only opening anew gives back.
+      // A batch that failed while it was written has allocated pages that only reopening frees.
       do {
         let report = try database.check()
         if !report.isClean { throw Difference("check: \(report.problems)") }
@@ -121,7 +121,7 @@ struct ErrorInjectionTests {
   }
 
   /// A failed sync may lose the file's new size while the page cache still shows it to the next process.
-  @Test(arguments: [false, true]) func aSizeThatAFailedSyncLost(atCreation: Bool) throws {
+  @Test(arguments: [false, true]) func reopeningRestoresAFileSizeLostByAFailedSync(atCreation: Bool) throws {
     var random = SeededGenerator(1)
     // Which changes a failed sync loses depends on its number.
     for padding in 0...1 {
@@ -140,7 +140,7 @@ struct ErrorInjectionTests {
     }
   }
 
-  @Test func diskFullForAWhile() throws {
+  @Test func writesFailOnAFullDiskAndResumeWithFreeSpace() throws {
     let store = SimulatedPageStore()
     store.poisonsReleased = true
     let database = try Database(store: store, path: "full", options: options(pageSize: 512))
@@ -150,7 +150,7 @@ struct ErrorInjectionTests {
     var refusals = 0
     for i in 0..<400 {
       let key: [UInt8] = [UInt8(i >> 8), UInt8(i & 255)]
-      // Both ways of running out: inside `put` for a large value, at publication for small ones.
+      // Space runs out in two ways: inside `put` for a large value, and at publication for small ones.
       let values =
         i % 2 == 0 ? [[UInt8](repeating: UInt8(i & 255), count: 20_000)] : Array(repeating: [1, 2, 3], count: 1)
       do {
@@ -173,7 +173,7 @@ struct ErrorInjectionTests {
     try again.withSnapshot { try $0.tree(tree).compare(entries) }
   }
 
-  /// Deleting makes room on a full disk once the deletion is durable.
+  /// A deletion frees space on a full disk once it is durable.
   @Test func deletingFreesAFullDisk() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "full", options: options(pageSize: 512))

@@ -139,9 +139,9 @@ struct FastPathTests {
     }
   }
 
-  /// A fallback to the checked path would hide a wrong or slow descent. The keys lie next to memory that faults.
-  @Test(arguments: pageSizes, seeds(3)) func eachInstructionSetSettlesEveryTieItself(pageSize: Int, seed: UInt64) throws
-  {
+  /// A fallback to the checked path would hide a wrong or slow descent. The keys are stored next to memory that faults.
+  @Test(arguments: pageSizes, seeds(3))
+  func eachInstructionSetResolvesKeyHeadTiesWithoutFallback(pageSize: Int, seed: UInt64) throws {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)
     let memory = try GuardedMemory(count: 1 << 16)
     try tied.database.withSnapshot { snapshot in
@@ -210,7 +210,7 @@ struct FastPathTests {
   }
 
   /// The page ends where the mapping does, as a file's last page can.
-  @Test(arguments: [0, 1], seeds(3)) func noReadLeavesACorruptPage(level: Int, seed: UInt64) throws {
+  @Test(arguments: [0, 1], seeds(3)) func readsOfACorruptPageStayWithinItsBounds(level: Int, seed: UInt64) throws {
     let patient = try Patient(pageSize: 512)
     let pages = patient.find(level == 0 ? .leaf : .branch, level: level)
     let keys = patient.entries.keys.sorted(by: lexicographic)

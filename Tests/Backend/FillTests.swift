@@ -1,4 +1,4 @@
-// How full pages are: what the size of a file follows from.
+// The fill factor of pages, which determines the size of a file.
 
 import Testing
 
@@ -22,7 +22,7 @@ struct FillTests {
 
   private static func key(_ i: Int) -> [UInt8] { Array("/registry/pods/".utf8) + Array(String(1_000_000 + i).utf8) }
 
-  /// Leaves that split in the middle alone would be 69 % full.
+  /// Leaves that only ever split in the middle would be 69 % full.
   @Test(arguments: [40, 256]) func randomInsertionsFillLeaves(valueLength: Int) throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory)
@@ -74,7 +74,7 @@ struct FillTests {
     }
   }
 
-  @Test func unsortedInputIsRefused() throws {
+  @Test func appendRejectsUnsortedKeys() throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory, pageSize: 512)
     defer { database.close() }
@@ -92,7 +92,7 @@ struct FillTests {
         try refuses(Self.key(i - 1))
         if i % 3 == 0 { try refuses([0]) }
       }
-      // What the tree's last entry is may change.
+      // Deletions change the tree's last entry.
       #expect(try batch.delete(tree, Self.key(399)))
       try batch.append(tree, Self.key(399), [2])
       #expect(try batch.deleteRange(tree, from: Self.key(50), to: nil) == 350)
@@ -110,10 +110,10 @@ struct FillTests {
 
   // MARK: Churn
 
-  /// Overwriting at random for long, with a checkpoint before a quarter of the leaves is replaced and no long reader: the file
-  /// stays within 1.5 times what lives in it. (What the last checkpoint holds cannot be used again before the next.)
-  /// NEEDLETAIL_OPS sets the number of overwrites.
-  @Test func churnStaysSmall() throws {
+  /// Under long random overwriting, the file stays within 1.5 times its live data. There is no long-lived reader, and a
+  /// checkpoint runs before a quarter of the leaves is replaced, because the pages of the last checkpoint cannot be
+  /// reused before the next. NEEDLETAIL_OPS sets the number of overwrites.
+  @Test func randomOverwritesKeepTheFileSizeBounded() throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory)
     defer { database.close() }

@@ -1,5 +1,5 @@
-// A file written by calls and through a mapping at once holds what was written last, and the mapping is used only where the
-// disk does not pay for it.
+// A file that is written both by system calls and through a mapping holds the last write. The mapping is used only
+// where it causes no extra disk writes.
 import CNeedletail
 import Foundation
 import NeedletailThreads
@@ -53,7 +53,7 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func storesFollowAsManyCallsAsAFolioHasBlocksUntilItIsWrittenBack() {
+  @Test func repeatedWriteCallsAllowMappedStoresUntilWriteback() {
     var folios = DirtyFolios(canConfirm: true)
     for _ in 0..<512 {
       write(0..<1, &folios)
@@ -65,14 +65,14 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func callsThatSpreadOverManyBlocksAllowNoStores() {
+  @Test func writeCallsSpreadOverManyBlocksAllowNoMappedStores() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<100, &folios)
     for _ in 0..<1_000 { folios.noteCall(3) }
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func withoutConfirmationOneBatchMustFillHalf() {
+  @Test func withoutDirtyConfirmationOneBatchMustFillHalfAFolio() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<300, &folios)
     #expect(folios.allowsStores(3))
@@ -83,7 +83,7 @@ struct FolioTests {
   }
 
   /// A store would make the disk write 2 MiB for each page.
-  @Test(.needsExt4, .needsCachestat) func noStoreFollowsOutsideWriteback() throws {
+  @Test(.needsExt4, .needsCachestat) func externalWritebackPreventsMappedStores() throws {
     try withStore { store in
       try store.grow(to: 4 * folio)
       let other = open("/proc/self/fd/\(store.descriptor)", O_RDONLY)
@@ -143,14 +143,14 @@ struct FolioTests {
       if store.fileSystem == .ext4, nt_is_dirty(store.descriptor, 0) >= 0 {
         #expect(store.storedBytes > 0, "seed \(seed): the mapping was never used")
       }
-      // What came through the mapping must reach the file, not only this process's view of it.
+      // Stores through the mapping must reach the file, not only this process's view of it.
       let path = "/proc/self/fd/\(store.descriptor)"
       let whole = try Data(contentsOf: URL(fileURLWithPath: path))
       #expect(whole == Data(model), "seed \(seed)")
     }
   }
 
-  @Test(.needsExt4) func pagesHereAndThereAreNotStored() throws {
+  @Test(.needsExt4) func sparsePagesAreNotWrittenThroughTheMapping() throws {
     try withStore { store in
       try store.grow(to: 64 << 20)
       let page = [UInt8](repeating: 7, count: pageSize)
@@ -188,8 +188,8 @@ struct FolioTests {
     return runs
   }
 
-  /// What may stay in memory is what the control group allows, whichever version it is of, its own limit or one above.
-  @Test func memoryIsWhatTheControlGroupAllows() {
+  /// The memory limit is the smallest limit of the process's cgroup and its ancestors, in cgroup v1 and v2.
+  @Test func theMemoryLimitIsTheSmallestCgroupLimit() {
     func smallest(_ groups: String, _ files: [String: UInt64]) -> UInt64? {
       MemoryLimit.smallest(of: ControlGroup.all(of: "memory", in: groups)) { files[$0] }
     }

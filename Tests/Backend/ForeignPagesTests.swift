@@ -1,5 +1,5 @@
-// Pages that are sound by themselves and lie in the wrong file: copies of another moment, each with its right checksum. Reads
-// and edits give errors, or values that the key had at some time; never a trap, and never another key's value.
+// Pages that are intact but stale: copies from another time, each with a valid checksum. Reads and edits give errors,
+// or values that the key once had. They never trap, and never return another key's value.
 
 import CNeedletail
 import Testing
@@ -43,7 +43,7 @@ struct ForeignPagesTests {
     }
   }
 
-  @Test(arguments: seeds(4)) func pagesOfAnotherMoment(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func pagesOfAnotherCheckpointNeverReturnAnotherKeysValue(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let pageSize = seed % 4 == 3 ? 4096 : 512
     let history = try History(pageSize: pageSize)
@@ -105,9 +105,9 @@ struct ForeignPagesTests {
     if let failure { throw failure }
   }
 
-  /// The page that a branch refers to is a sound one, newer than anything the checkpoint can reach: a checkpoint's meta page
-  /// was lost, and its pages were used again.
-  @Test func pageNewerThanTheCheckpoint() throws {
+  /// A branch refers to an intact page that is newer than the checkpoint. This happens if a checkpoint's meta page was
+  /// lost and its pages were reused.
+  @Test func aPageNewerThanTheCheckpointIsReportedAsCorrupt() throws {
     let patient = try Patient(pageSize: 512)
     let victim = patient.copy()
     let id = try #require(patient.find(.leaf).first)
@@ -135,8 +135,8 @@ struct ForeignPagesTests {
     }
   }
 
-  /// Two references to one page: letting go of it twice would give it to two owners later.
-  @Test func pageUnderTwoBranches() throws {
+  /// Two references to one page. Freeing it twice would later give it to two owners.
+  @Test func editsFailOnAPageThatIsReferencedTwice() throws {
     let patient = try Patient(pageSize: 512)
     let victim = patient.copy()
     let branch = try #require(patient.find(.branch, level: 1).first { BranchPage(patient.page($0)).count > 2 })
@@ -155,8 +155,8 @@ struct ForeignPagesTests {
     #expect(throws: DatabaseError.self) { try database.write { _ = try $0.deleteRange(tree, from: nil, to: nil) } }
   }
 
-  /// A lost write of a bitmap page: pages that the trees reach would be given out as free.
-  @Test func bitmapOfAnotherCheckpoint() throws {
+  /// After a lost write of a bitmap page, pages that the trees reach would be allocated as free.
+  @Test func openRejectsTheBitmapOfAnotherCheckpoint() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "lost", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }

@@ -14,7 +14,7 @@ struct FreeRunTests {
     return nil
   }
 
-  @Test(arguments: seeds(8)) func matchesALinearSearch(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func runAllocationMatchesALinearSearch(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 300)
     var isFree: [Bool] = []
@@ -47,7 +47,7 @@ struct FreeRunTests {
     }
   }
 
-  /// The work of 1,000 allocations of three pages, which lie behind `holes` single free pages.
+  /// The work of 1,000 allocations of three pages, which come after `holes` single free pages.
   private func steps(holes: Int) throws -> Int {
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 4096), pages: 2 * holes + 100)
     let pages = (free.allocate(free.available) ?? []).sorted()
@@ -62,12 +62,12 @@ struct FreeRunTests {
     return free.runs.steps - before
   }
 
-  @Test func holesAreNotVisited() throws {
+  @Test func runAllocationSkipsSingleFreePages() throws {
     let (few, many) = (try steps(holes: 5_000), try steps(holes: 50_000))
     #expect(few > 0 && many <= 2 * few && many < 50 * 1_000)
   }
 
-  @Test func singlePagesDoNotUseTheIndex() throws {
+  @Test func singlePageAllocationsDoNotUseTheRunIndex() throws {
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 4096), pages: 4_096)
     for page in free.allocate(1_000) ?? [] { free.release(page, count: 1) }
     let page = free.allocateRun(1)

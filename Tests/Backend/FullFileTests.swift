@@ -1,4 +1,4 @@
-// A file that can't grow takes what makes it smaller, through the public API alone.
+// A file that cannot grow still accepts deletions. These tests use only the public API.
 
 import Testing
 
@@ -12,8 +12,9 @@ struct FullFileTests {
     try database.update(.durable) { try $0.put(bytes(key).span.bytes, value.span.bytes, in: $0.tree(tree)) }
   }
 
-  /// Filled to the last page by trees that are flat; then entries go from one that isn't.
-  @Test(arguments: [Durability.durable, .published]) func deletionsGoOn(durability: Durability) throws {
+  /// Flat trees fill the file to its last page. The test then deletes entries from a tree that is not flat.
+  @Test(arguments: [Durability.durable, .published])
+  func deletionsSucceedInAFileAtItsSizeLimit(durability: Durability) throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.pageSize = 65536

@@ -1,4 +1,4 @@
-// The choice of huge pages by kernel and file system, and what follows it.
+// The choice of huge pages by kernel and file system, and its effects.
 import Foundation
 import Testing
 
@@ -43,12 +43,13 @@ struct HugePagesTests {
     #expect(!HugePages(.auto, on: .xfs, kernel: KernelVersion(7, 0), pageSize: 65536).areRequested)
   }
 
-  @Test func theSettingOverridesTheKernel() {
+  @Test func theHugePageSettingOverridesKernelDetection() {
     #expect(requests(.xfs, "6.1.0", .always))
     #expect(!requests(.xfs, "7.0.0", .never))
   }
 
-  @Test(arguments: HugePages.Setting.allCases) func aReaderFollowsTheWritersSetting(setting: HugePages.Setting) throws {
+  @Test(arguments: HugePages.Setting.allCases)
+  func aReaderFollowsTheWritersHugePageSetting(setting: HugePages.Setting) throws {
     let fixture = try SharedFixture()
     HugePages.processSetting = setting
     let opened = Result { try fixture.writer() }

@@ -9,7 +9,7 @@ import Testing
 struct KeyTests {
   private static func text(_ s: String) -> [UInt8] { Array(s.utf8) }
 
-  /// Keys whose tree is easily got wrong, for keys of at most `keyMax` bytes.
+  /// Edge-case keys of at most `keyMax` bytes.
   private static func groups(_ keyMax: Int) -> [[[UInt8]]] {
     var groups: [[[UInt8]]] = []
     groups.append((0..<256).map { [UInt8($0)] })
@@ -17,7 +17,7 @@ struct KeyTests {
       let front = [UInt8](repeating: 0x6B, count: shared)
       groups.append((0..<60).map { front + [UInt8($0 * 4)] } + [front] + (0..<40).map { front + [0, UInt8($0)] })
     }
-    // Zeros: a head's padding looks like them.
+    // Zeros look like the padding of a key head.
     groups.append(
       (1...min(40, keyMax)).map { [UInt8](repeating: 0, count: $0) } + (0..<30).map { [0, 0, UInt8($0), 0] })
     groups.append((0..<90).map { [UInt8](repeating: 255, count: 1 + $0 % 20) + [UInt8($0)] })
@@ -29,7 +29,7 @@ struct KeyTests {
         key[[keyMax - 1, 0, keyMax / 2, keyMax - 9, 8][i % 5]] = UInt8(i)
         return key
       })
-    // A tree with a long prefix, then keys before, behind and short of it.
+    // A tree with a long prefix, then keys that sort before it, sort after it, or are shorter.
     let front = text("/registry/pods/default/")
     groups.append(
       (0..<80).map { front + text("pod-\($0)") } + [text("/"), text("/registry"), text("0"), text("!"), front]
@@ -39,7 +39,8 @@ struct KeyTests {
     return groups
   }
 
-  @Test(arguments: [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536]) func everyRule(pageSize: Int) throws {
+  @Test(arguments: [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536])
+  func edgeCaseKeysMatchAModelAtEveryPageSize(pageSize: Int) throws {
     var random = SeededGenerator(UInt64(pageSize))
     let store = SimulatedPageStore(capacity: 32 << 20)
     store.poisonsReleased = true
@@ -109,8 +110,9 @@ struct KeyTests {
     }
   }
 
-  /// All orders of up to seven keys, two or three to a leaf, the checker after each step; then all gone again.
-  @Test(arguments: 0..<6) func allOrders(shape: Int) throws {
+  /// Inserts up to seven keys in every order, two or three per leaf, and then deletes them. The checker runs after each
+  /// step.
+  @Test(arguments: 0..<6) func everyInsertionOrderGivesAValidTree(shape: Int) throws {
     let a = [UInt8](repeating: 0x61, count: 60)
     let shapes: [[[UInt8]]] = [
       [a + [1], a + [2], a + [3], Self.text("aa"), Self.text("b"), [0], a],
@@ -151,7 +153,7 @@ struct KeyTests {
     try database.expectSound()
   }
 
-  /// The tree alone: without the walk over the whole file's free space.
+  /// Checks only the tree, without the walk over the whole file's free space.
   private func verifyQuickly(_ database: Database, _ tree: TreeID, _ sorted: [[UInt8]]) throws {
     try database.withSnapshot { view in
       var checker = TreeChecker(

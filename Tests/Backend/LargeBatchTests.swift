@@ -1,5 +1,5 @@
-// Batches that change more than they may have in memory. What crashes and errors leave of them is in `CrashTests.spilling` and
-// `ErrorInjectionTests.everyOperationOfLargeBatches`.
+// Batches that change more than their memory budget. `CrashTests.aCrashDuringASpillRecoversACheckpoint` and
+// `ErrorInjectionTests.aFaultInASpillingBatchLeavesARecoverableDatabase` cover crashes and errors.
 
 import Testing
 
@@ -7,8 +7,8 @@ import Testing
 @testable import NeedletailSimulator
 
 struct LargeBatchTests {
-  /// Neither memory nor the file grows with what one batch changes again and again.
-  @Test func takesNoMoreThanItMay() throws {
+  /// Neither memory nor the file grows when one batch changes the same entries repeatedly.
+  @Test func aLargeBatchStaysWithinItsMemoryBudget() throws {
     var options = options(pageSize: 512)
     options.batchBytes = 64 * options.pageSize
     let store = SimulatedPageStore()
@@ -32,8 +32,8 @@ struct LargeBatchTests {
     try database.expectSound()
   }
 
-  /// What lies behind pages that are on their way to the file is judged as ever when it is first read.
-  @Test func damageIsSeen() throws {
+  /// A page that is stored after the pages of a spill in flight is still verified on its first read.
+  @Test func aSpillingBatchStillDetectsCorruptPages() throws {
     let patient = try Patient(pageSize: 512, gap: 100)
     for id in patient.find(.leaf).suffix(8) {
       let victim = patient.copy()
@@ -68,8 +68,8 @@ struct LargeBatchTests {
 
   private struct Abandoned: Error {}
 
-  /// What an abandoned batch has written is free again.
-  @Test func leavesNothingWhenAbandoned() throws {
+  /// The pages that an abandoned batch has written are free again.
+  @Test func anAbandonedBatchFreesItsSpilledPages() throws {
     let database = try Database(
       store: SimulatedPageStore(), path: "large", options: options(pageSize: 512, spills: true))
     let tree = try database.write { try $0.openTree("t") }

@@ -75,7 +75,7 @@ struct LargeUpdateTests {
     #expect(hasSpilled && dirtyMax <= Self.pagesMax)
   }
 
-  @Test(arguments: Edit.allCases) func isBoundedAndAtomic(_ edit: Edit) throws {
+  @Test(arguments: Edit.allCases) func aLargeUpdateIsAtomicAndBoundedInMemory(_ edit: Edit) throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     let before = try fill(database)
@@ -119,7 +119,7 @@ struct LargeUpdateTests {
     try database.expectSound()
   }
 
-  @Test func argumentsMayPointIntoTheUpdate() throws {
+  @Test func aPutValueMayPointIntoTheUpdatesOwnPages() throws {
     let database = try open(SimulatedPageStore())
     let large = value(7, 3_000)
     try database.update { update in
@@ -148,7 +148,7 @@ struct LargeUpdateTests {
     try expect(database, before)
   }
 
-  /// The deletions touch every leaf before they empty any, and the file has no room for those copies.
+  /// The deletions touch every leaf before they empty any, and the file has no space for those copies.
   @Test func deletionsWorkOnAFullDisk() throws {
     let store = SimulatedPageStore()
     let database = try open(store)

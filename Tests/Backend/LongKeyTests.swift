@@ -1,4 +1,4 @@
-// Keys that are too long for a page: in any order, beside their neighbours of every length, and where their labels run out.
+// Keys that are too long for a page: in any order, next to keys of every length, and when their labels run out.
 
 import Testing
 
@@ -12,7 +12,7 @@ struct LongKeyTests {
     return try Database.open(directory.file("db"), options)
   }
 
-  /// Each tree of keys as sorted arrays have it: values, ranks, seeks and both directions.
+  /// Compares the tree with a sorted array: values, ranks, seeks and scans in both directions.
   private func compare(_ tree: TreeView, _ keys: [[UInt8]]) throws {
     let sorted = keys.sorted(by: lexicographic)
     #expect(tree.count == UInt64(sorted.count))
@@ -38,7 +38,7 @@ struct LongKeyTests {
     }
     #expect(!more)
     for i in stride(from: 0, to: sorted.count, by: 7) {
-      // Right behind a key, where the next one is.
+      // A seek to the successor of a key finds the next key.
       let behind = sorted[i] + [0]
       let found = try behind.withUnsafeBytes { try cursor.seek($0) }
       let next = found ? try [UInt8](cursor.key) : nil
@@ -49,7 +49,7 @@ struct LongKeyTests {
 
   private static func value(_ key: [UInt8]) -> [UInt8] { Array(key.suffix(9)) + [UInt8(truncatingIfNeeded: key.count)] }
 
-  @Test(arguments: [512, 4096, 65536]) func lengthsAroundEachLimit(pageSize: Int) throws {
+  @Test(arguments: [512, 4096, 65536]) func keysAroundEachLengthLimitAreStoredInOrder(pageSize: Int) throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory, pageSize: pageSize)
     let keyMax = database.geometry.keyMax
@@ -79,8 +79,8 @@ struct LongKeyTests {
     try again.withSnapshot { try compare($0.tree(tree), keys) }
   }
 
-  /// Between the same two keys again and again, from both sides: halving a gap of 2⁶⁴ labels lasts for 64.
-  @Test func labelsRunOut() throws {
+  /// Inserts repeatedly between the same two keys, from both sides. A gap of 2⁶⁴ labels can be halved only 64 times.
+  @Test func longKeysStayOrderedWhenTheirLabelsRunOut() throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory, pageSize: 512)
     let first = [UInt8](repeating: 3, count: 200)
@@ -102,8 +102,9 @@ struct LongKeyTests {
     #expect(report.isClean, "\(report.problems)")
   }
 
-  /// Programs that know version 1 alone must not take an older checkpoint for the newest.
-  @Test func theFileSaysSo() throws {
+  /// Both meta pages change, so that a binary that knows only version 1 cannot mistake an older checkpoint for the
+  /// newest.
+  @Test func theFirstLongKeyRaisesTheFormatVersion() throws {
     let directory = try TemporaryDirectory()
     var database = try open(directory, pageSize: 4096)
     func versions() -> [UInt32] {

@@ -1,4 +1,4 @@
-// Values that need more pages in a row than lie between two groups' bitmap pages.
+// Values that need more consecutive pages than there are between two groups' bitmap pages.
 
 import Testing
 
@@ -16,8 +16,9 @@ struct LongValueTests {
     (0..<length).map { byte &+ UInt8(truncatingIfNeeded: $0 / 512) }
   }
 
-  /// Written, replaced, found again after a crash, shrunk away: the file's groups stay accounted for.
-  @Test func beyondAGroup() throws {
+  /// The values are written, replaced, recovered after a crash and removed by a shrink. The file's groups stay
+  /// accounted for.
+  @Test func valuesLongerThanAPageGroupSurviveReopening() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     var database = try Database(store: store, path: "long", options: options())
     let tree = try database.write { try $0.openTree("t") }
@@ -53,8 +54,8 @@ struct LongValueTests {
     database.close()
   }
 
-  /// The durable checkpoint still has bitmap pages in the end that a shrink has given up.
-  @Test func firstLongValueDuringAShrink() throws {
+  /// The durable checkpoint still has bitmap pages in the tail that a shrink has released.
+  @Test func theFirstLongValueDuringAShrinkIsCrashSafe() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "long", options: options())
     let tree = try database.write { try $0.openTree("t") }
@@ -73,7 +74,7 @@ struct LongValueTests {
   }
 
   /// The layout accounts for each page once, wherever the file ends.
-  @Test(arguments: [512, 4096, 65536]) func layout(pageSize: Int) {
+  @Test(arguments: [512, 4096, 65536]) func theLayoutGivesEachGroupDistinctBitmapPages(pageSize: Int) {
     for firstWide in [1, 3] {
       let layout = FileLayout(pageSize: pageSize, firstWide: firstWide)
       let narrow = firstWide * layout.groupPages
@@ -86,7 +87,7 @@ struct LongValueTests {
             #expect(page < pages && layout.isReserved(page) && bitmaps.insert(page).inserted)
           }
         }
-        // Whatever may hold data has a group whose bits tell.
+        // Every page that may hold data belongs to a group with a bitmap.
         let last = (0..<pages).last { !layout.isReserved($0) }
         #expect((last ?? 0) / layout.groupPages < groups)
       }

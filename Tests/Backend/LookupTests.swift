@@ -1,5 +1,5 @@
-// Lookups of one key and of many, against each other and against a dictionary; and the head searches beneath them, every
-// variant that this processor has.
+// Compares single and batched gets with each other and with a dictionary. Also tests every variant of the key head
+// search that this CPU supports.
 
 import CNeedletail
 import Foundation
@@ -8,7 +8,7 @@ import Testing
 @testable import NeedletailBackend
 
 extension TreeView {
-  /// All at once.
+  /// Gets all keys in one batch.
   func values(_ keys: [[UInt8]]) throws -> [[UInt8]?] {
     let bytes = keys.flatMap { $0 }
     return try bytes.withUnsafeBytes { bytes in
@@ -31,7 +31,7 @@ extension TreeView {
 struct LookupTests {
   // MARK: Head searches
 
-  /// A page with `heads` at `offset`, and something else behind them that must not count.
+  /// A page with `heads` at `offset`. The search must ignore the bytes after them.
   private func withHeads(_ heads: [UInt64], at offset: Int, _ body: (UnsafeMutableRawPointer) -> Void) {
     let size = 65536
     let page = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 4096)
@@ -75,7 +75,8 @@ struct LookupTests {
 
   // MARK: Many keys
 
-  @Test(arguments: KeyShape.allCases, [512, 4096]) func manyEqualsOneByOne(shape: KeyShape, pageSize: Int) throws {
+  @Test(arguments: KeyShape.allCases, [512, 4096])
+  func batchedGetsMatchSingleGets(shape: KeyShape, pageSize: Int) throws {
     var options = DatabaseOptions()
     options.pageSize = pageSize
     let directory = try TemporaryDirectory()
@@ -111,8 +112,8 @@ struct LookupTests {
     }
   }
 
-  /// Any damage: many keys at once give what each gives alone, or its error; and nothing ends the process.
-  @Test(arguments: seeds(20)) func damageIsMetAlike(seed: UInt64) throws {
+  /// Under any corruption, a batched get returns the results or the error of the single gets. Nothing traps.
+  @Test(arguments: seeds(20)) func batchedAndSingleGetsAgreeOnACorruptFile(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
@@ -130,7 +131,7 @@ struct LookupTests {
     var bytes = try Data(contentsOf: URL(fileURLWithPath: path))
     for _ in 0..<400 { bytes[8192 + 512 * 16 + generator.below(512 * 80)] = UInt8(generator.below(256)) }
     try bytes.write(to: URL(fileURLWithPath: path))
-    // Unverified: what was damaged is met by the searches themselves.
+    // Without verification, the searches themselves encounter the corruption.
     options.verifiesReads = seed % 2 == 0
     let damaged = try Database.open(path, options)
     defer { damaged.close() }
@@ -168,7 +169,7 @@ struct LookupTests {
     #expect(found == expected + expected)
   }
 
-  @Test func manyThroughThePublicFace() throws {
+  @Test func thePublicBatchedGetReturnsValuesInRequestOrder() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     defer { database.close() }

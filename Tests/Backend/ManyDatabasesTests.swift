@@ -21,7 +21,7 @@ import Testing
 
   private func value(_ i: Int, bytes: Int = 1 << 20) -> [UInt8] { [UInt8](repeating: UInt8(i % 251), count: bytes) }
 
-  @Test func aThousandAtOnce() throws {
+  @Test func aThousandDatabasesCanBeOpenAtOnce() throws {
     var files = rlimit()
     #expect(getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &files) == 0)
     files.rlim_cur = min(files.rlim_max, max(files.rlim_cur, 4000))
@@ -30,7 +30,7 @@ import Testing
     let paths = (0..<1000).map { directory.file("db\($0)") }
     let databases = Guarded<[Int: Database]>([:])
     try withLittle(plenty: 32 << 40) {
-      // Opening waits for the disk: so do several threads at once.
+      // Opening waits for the disk, so several threads open at once.
       inThreads(16, 1000) { i in
         var options = DatabaseOptions()
         options.hugePages = false
@@ -45,7 +45,7 @@ import Testing
         #expect(try database.withSnapshot { try $0.tree(tree).value([1]) } == Array("\(i)".utf8))
         #expect(database.store.capacity >= 1 << 40)
       }
-      // The first ones reserved all they may grow to, the last one did not.
+      // The first databases reserved their maximum size, and the last one did not.
       let last = try #require(databases[999])
       let base = last.store.base
       try fill(last)
@@ -80,8 +80,9 @@ import Testing
   }
   private final class Shared: Sendable { let count = Atomic(0) }
 
-  /// Snapshots stay whole where they are, the update that grows the file reads on, and the old places go with the last of them.
-  @Test(arguments: [true, false]) func growingMovesUnderReaders(hugePages: Bool) throws {
+  /// Snapshots stay intact at their old address, and the update that grows the file keeps reading. An old mapping is
+  /// removed with its last snapshot.
+  @Test(arguments: [true, false]) func snapshotsStayValidWhenGrowthMovesTheMapping(hugePages: Bool) throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.hugePages = hugePages
@@ -120,7 +121,7 @@ import Testing
   }
 
   /// An abandoned update may have moved the store: the published snapshot still names the old place.
-  @Test func anAbandonedUpdateMoves() throws {
+  @Test func readsStayValidAfterAnAbandonedUpdateMovesTheMapping() throws {
     struct Abandoned: Error {}
     let directory = try TemporaryDirectory()
     try withLittle(plenty: 0) {
@@ -144,8 +145,8 @@ import Testing
     }
   }
 
-  /// The file grows to what the options reserve, and no further.
-  @Test func theReservationIsTheLimit() throws {
+  /// The file grows to the reservation in the options, and no further.
+  @Test func theFileNeverGrowsBeyondItsReservation() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.reservation = 16 << 20

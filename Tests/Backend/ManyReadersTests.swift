@@ -1,4 +1,4 @@
-// As many readers as there is memory for: each has its snapshot, and the writer knows of all of them.
+// Only memory limits the number of readers. Each has its own snapshot, and the writer tracks all of them.
 
 import Synchronization
 import Testing
@@ -22,7 +22,7 @@ struct ManyReadersTests {
     return first
   }
 
-  @Test func thousandsOfSnapshots() throws {
+  @Test func thousandsOfReadersKeepTheirOwnSnapshots() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     defer { database.close() }
@@ -48,7 +48,7 @@ struct ManyReadersTests {
     #expect(database.statistics.pendingBytes < 1 << 20)
   }
 
-  @Test func theLimitIsTold() throws {
+  @Test func exceedingTheReaderLimitNamesTheOption() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.readersMax = 40
@@ -66,8 +66,8 @@ struct ManyReadersTests {
     for reader in readers { reader.free() }
   }
 
-  /// Readers that come and go on several threads, beside a writer that uses pages again as soon as it may.
-  @Test func comingAndGoingBesideAWriter() throws {
+  /// Readers open and close on several threads, while a writer reuses pages as early as it may.
+  @Test func shortLivedReadersSeeConsistentSnapshotsDuringWrites() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     defer { database.close() }

@@ -1,4 +1,4 @@
-// Trees made and dropped, more of them than have a root of their own, through the public API alone.
+// Creates and drops more trees than can have their own root. These tests use only the public API.
 
 import Testing
 
@@ -18,7 +18,7 @@ private func refusal(_ body: () throws -> Void) -> DatabaseError? {
 struct ManyTreesTests {
   private typealias Model = [String: [[UInt8]: [UInt8]]]
 
-  /// Everything that readers can ask, against the model.
+  /// Compares every kind of read with the model.
   private func compare(_ database: Database, _ model: Model, _ comment: String) throws {
     var reader = try database.reader()
     let snapshot = reader.begin()
@@ -56,7 +56,7 @@ struct ManyTreesTests {
     }
   }
 
-  @Test(arguments: seeds(6)) func asAModel(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func randomTreeCreationsAndDropsMatchAModel(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
@@ -130,7 +130,7 @@ struct ManyTreesTests {
     #expect(model.count > 48)
   }
 
-  @Test func aDroppedTree() throws {
+  @Test func aDroppedTreeIsVisibleOnlyToOlderSnapshots() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     var old: TreeName?
@@ -166,8 +166,9 @@ struct ManyTreesTests {
     #expect(names == ["a", "new", "c"])
   }
 
-  /// Unicode takes an é in one piece and one in two for the same; the names are two, wherever their trees are.
-  @Test(arguments: [0, 60]) func namesAreBytes(others: Int) throws {
+  /// Unicode treats a precomposed and a decomposed é as equal. As tree names they differ, wherever the trees are
+  /// stored.
+  @Test(arguments: [0, 60]) func treeNamesAreComparedAsBytes(others: Int) throws {
     let directory = try TemporaryDirectory()
     var database = try Database.open(directory.file("db"))
     let names = ["caf\u{e9}", "cafe\u{301}"]
@@ -200,7 +201,7 @@ struct ManyTreesTests {
   }
 
   /// A thousand trees of some entries take the pages of their entries, not a page each.
-  @Test func manySmallTrees() throws {
+  @Test func smallTreesSharePages() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try database.update { update in

@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailBackend
 @testable import NeedletailSimulator
 
-/// Updates that refill a tree and then walk through it, beside a model.
+/// Updates that refill a tree and then walk through it, compared with a model.
 private final class Walks {
   enum Move: CaseIterable {
     case next, previous, first, last
@@ -117,7 +117,7 @@ struct MergeTests {
     }
   }
 
-  @Test(arguments: seeds(2)) func walksSurviveEveryCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func cursorEditsSurviveEveryCrash(seed: UInt64) throws {
     let walks = try Walks(seed: seed, size: 150, dirtyPages: 6)
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
     for move in [Walks.Move.next, .previous] {

@@ -1,4 +1,4 @@
-// What a database file says of itself: values that no writer makes are refused when it is opened, however right the checksum.
+// Opening rejects meta page values that no writer produces, even if the checksum is valid.
 
 import CNeedletail
 import Glibc
@@ -19,7 +19,7 @@ struct MetaTests {
     ("entries", 168, 8, 1 << 63), ("entries", 168, 8, 1 << 40),
   ]
 
-  @Test func impossibleValuesAreRefused() throws {
+  @Test func openRejectsImpossibleMetaPageValues() throws {
     let patient = try Patient(pageSize: 512)
     for (what, offset, count, value) in Self.impossible {
       let victim = patient.copy()
@@ -42,8 +42,8 @@ struct MetaTests {
     }
   }
 
-  /// Zeros of any length are a creation that was cut short: it is finished, and looking on changes nothing.
-  @Test func zerosOfAnyLength() throws {
+  /// A file of zeros is an interrupted creation. A writable open completes it, and a read-only open changes nothing.
+  @Test func aFileOfZerosOpensAsANewDatabase() throws {
     let directory = try TemporaryDirectory()
     for length in [1, 4095, 4096, 4097, 8192, 65536, 2 << 20] {
       let path = directory.file("db\(length)")
@@ -59,8 +59,8 @@ struct MetaTests {
     }
   }
 
-  /// A file cut anywhere, also one whose meta page is content with the length: an error, and never a look behind the end.
-  @Test(arguments: [512, 4096, 65536]) func everyLength(pageSize: Int) throws {
+  /// A truncated file gives an error and never a read beyond its end, even if its meta page matches the length.
+  @Test(arguments: [512, 4096, 65536]) func openRejectsAFileTruncatedToAnyLength(pageSize: Int) throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path, options(pageSize: pageSize))
@@ -99,8 +99,8 @@ struct MetaTests {
     }
   }
 
-  /// Zeros in the place of the newest meta page: the checkpoint before it is a sound database, and not what was stored.
-  @Test func newestMetaPageOfZeros() throws {
+  /// If the newest meta page is zeroed, the previous checkpoint is intact but lacks stored data, so the open must fail.
+  @Test func aZeroedMetaPageFailsTheOpenOnlyIfItIsTheNewest() throws {
     for isNewest in [true, false] {
       let store = SimulatedPageStore()
       let database = try Database(store: store, path: "zeros", options: options(pageSize: 512))

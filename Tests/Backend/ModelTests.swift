@@ -6,14 +6,14 @@ import Testing
 
 @testable import NeedletailBackend
 
-/// The model: what a tree holds, and what pinned snapshots held.
+/// The model of a tree's entries, now or at a pinned snapshot.
 private struct Model {
   var entries: [[UInt8]: [UInt8]] = [:]
   var sorted: [[UInt8]] { entries.keys.sorted(by: lexicographic) }
 }
 
 struct ModelTests {
-  @Test(arguments: seeds(40)) func randomBatches(seed: UInt64) throws {
+  @Test(arguments: seeds(40)) func randomBatchesMatchAModel(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()

@@ -37,7 +37,7 @@ struct PacedCheckpointTests {
   }
 
   /// The file grows by several groups, whose bitmap pages and last bytes no batch writes.
-  @Test func theStepsMakeEverythingDurable() throws {
+  @Test func pacedSyncStepsMakeTheWholeCheckpointDurable() throws {
     defer { database.close() }
     for number in 1...4 {
       try write(UInt64(number), keys: 200 * number..<200 * number + 200)
@@ -49,7 +49,7 @@ struct PacedCheckpointTests {
     #expect(store.violations.isEmpty)
   }
 
-  @Test func pagesPublishedMeanwhileAreLeftToTheNextOne() throws {
+  @Test func pagesPublishedDuringACheckpointAreLeftToTheNextOne() throws {
     defer { database.close() }
     try write(1, keys: 0..<50)
     let work = try #require(try database.begin())

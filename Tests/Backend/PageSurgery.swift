@@ -1,4 +1,4 @@
-// Cutting into the pages of a database behind its back, with the checksum mended afterwards where damage is to look sound.
+// Edits the pages of a database directly. The checksum can be recomputed, so that the corruption looks intact.
 
 import CNeedletail
 import Testing
@@ -62,7 +62,7 @@ struct Patient {
     }
   }
 
-  /// Changes a page; `seals` mends its checksum.
+  /// Changes a page. `seals` recomputes its checksum.
   func edit(_ id: Int, seals: Bool = true, _ body: (UnsafeMutableRawPointer) -> Void) {
     var copy = bytes(id)
     copy.withUnsafeMutableBytes { buffer in
@@ -77,7 +77,7 @@ struct Patient {
     store.damage(copy, at: id * pageSize)
   }
 
-  /// Does everything a user can to a damaged database. Errors of the engine are answers; anything else is a failure.
+  /// Runs every user operation on a corrupt database. Engine errors are expected; anything else is a failure.
   func exercise(_ random: inout SeededGenerator) throws {
     let database: Database
     do { database = try open() } catch is DatabaseError { return }
@@ -128,7 +128,7 @@ struct Patient {
       answer {
         try database.write { batch in
           for key in probes {
-            // A caller may go on after an error: what it then publishes must still be a tree.
+            // A caller may continue after an error. The state that it then publishes must still be a valid tree.
             answer {
               if random.below(2) == 0 {
                 _ = try batch.delete(tree, key)

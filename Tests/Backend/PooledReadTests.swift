@@ -25,7 +25,7 @@ struct PooledReadTests {
     }
   }
 
-  @Test func tasksReadConsistentSnapshotsBesideAWriter() async throws {
+  @Test func tasksReadConsistentSnapshotsDuringWrites() async throws {
     let database = try open()
     try await withThrowingTaskGroup(of: Void.self) { group in
       for _ in 0..<32 {

@@ -1,10 +1,10 @@
-// Files that do not stay in memory: single pages are read of them, and what comes next is asked for before it is needed.
+// Files that do not fit in memory. The kernel reads single pages of them, so the engine prefetches the next pages.
 import Foundation
 import Testing
 
 @testable import NeedletailBackend
 
-/// One at a time: they set what counts as large.
+/// Serialized, because the tests set the process-wide threshold for a large file.
 @Suite(.serialized) struct ReadAheadTests {
   private static let normal = MemoryLimit.bytes / 4 * 3
 
@@ -16,7 +16,7 @@ import Testing
     return try body()
   }
 
-  @Test func adviceFollowsTheSize() throws {
+  @Test func mappingAdviceFollowsTheFileSize() throws {
     try withLarge(12 << 20) {
       let directory = try TemporaryDirectory()
       func open() throws -> FilePageStore {
@@ -49,8 +49,8 @@ import Testing
     #expect(try !withLarge(1 << 20, guesses))
   }
 
-  /// Every child once, in order, in windows that grow; whichever way, and from wherever.
-  @Test func windowsCoverWhatComes() {
+  /// The windows grow and cover every child once, in order, in both directions and from any start.
+  @Test func readAheadWindowsGrowAndCoverEveryChildOnce() {
     let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)
     defer { memory.deallocate() }
     memset(memory, 0, 4096)
@@ -79,9 +79,9 @@ import Testing
     }
   }
 
-  /// Scans, batched gets, edits and large values of a file that counts as large: all is found, and a scan's leaves are in
-  /// memory before it gets there.
-  @Test(arguments: [true, false]) func scansAskAhead(isForward: Bool) throws {
+  /// Scans, batched gets, edits and large values work in a file that counts as large. A scan's leaves are in memory
+  /// before the scan reaches them.
+  @Test(arguments: [true, false]) func scansOfALargeFilePrefetchLeaves(isForward: Bool) throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let n = 40_000
@@ -112,7 +112,7 @@ import Testing
               leaves.count == 5,
               isForgotten
             {
-              // Of five leaves four were touched after `before`; asked for were 4 and 8.
+              // Four of the five leaves were touched after `before`. The prefetch windows had 4 and 8 pages.
               #expect(try waits { try resident(path) >= before + 12 })
             }
             _ = try isForward ? cursor.next() : cursor.previous()
@@ -133,7 +133,7 @@ import Testing
   }
 
   /// After eight overflow values, the windows have requested at least four more, but not the whole leaf's.
-  @Test(arguments: [true, false]) func scansAskForValuesAhead(isForward: Bool) throws {
+  @Test(arguments: [true, false]) func scansOfALargeFilePrefetchOverflowValues(isForward: Bool) throws {
     let directory = try TemporaryDirectory()
     let (path, n, pages) = (directory.file("db"), 400, 5)
     func value(_ i: Int) -> [UInt8] { [UInt8](repeating: UInt8(i % 251), count: pages * 4_096 - 100) }
@@ -172,7 +172,7 @@ import Testing
     try body(database)
   }
 
-  /// What the disk was asked for comes by itself.
+  /// Polls `condition`, because prefetched pages arrive asynchronously.
   private func waits(_ condition: () throws -> Bool) throws -> Bool {
     let deadline = Date() + 60
     while try !condition() {
@@ -182,7 +182,7 @@ import Testing
     return true
   }
 
-  /// The page cache lets go of the file; false where the file system does not.
+  /// Evicts the file from the page cache. Returns false if the file system keeps it.
   private func forget(_ path: String) throws -> Bool {
     let descriptor = open(path, O_RDWR)
     try #require(descriptor >= 0 && fsync(descriptor) == 0)

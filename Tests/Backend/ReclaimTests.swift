@@ -1,5 +1,5 @@
-// No page is used again under anyone who may still look at it. Freed pages are filled with garbage the moment the engine
-// lets go of them, while readers hold snapshots of all ages; and real threads read while a writer churns.
+// No page is reused while a reader may still access it. Freed pages are filled with garbage as soon as the engine
+// releases them, while readers hold snapshots of all ages. Real threads also read concurrently with a writer.
 
 import Foundation
 import NeedletailThreads
@@ -10,7 +10,7 @@ import Testing
 @testable import NeedletailSimulator
 
 struct ReclaimTests {
-  @Test(arguments: seeds(30)) func poisonedPages(seed: UInt64) throws {
+  @Test(arguments: seeds(30)) func pagesOfPinnedSnapshotsAreNeverReleased(seed: UInt64) throws {
     let store = SimulatedPageStore()
     store.poisonsReleased = true
     let database = try Database(
@@ -32,15 +32,15 @@ struct ReclaimTests {
       try database.expectSound()
     } catch { Issue.record("seed \(seed): \(error)") }
     workload.finish()
-    // With readers and checkpoints out of the way everything but the live pages is free.
+    // Without readers and checkpoints, every page except the live ones is free.
     let again = try Database(store: store.processCrash(), path: "again", options: options(pageSize: 512))
     try again.expectSound()
     #expect(again.statistics.pendingBytes == 0)
   }
 
-  /// A reader may take hold of the published snapshot at any moment, also between a batch's publication and the
-  /// reuse of what it freed: whatever is published is whole while it is written over.
-  @Test(arguments: seeds(10)) func publishedSnapshotIsWholeDuringWrites(seed: UInt64) throws {
+  /// A reader may pin the published snapshot at any moment, even between a batch's publication and the reuse of its
+  /// freed pages. The published snapshot must therefore be intact during every write.
+  @Test(arguments: seeds(10)) func thePublishedSnapshotStaysIntactDuringWrites(seed: UInt64) throws {
     let store = SimulatedPageStore()
     store.poisonsReleased = true
     let database = try Database(
@@ -52,7 +52,7 @@ struct ReclaimTests {
       do {
         let reader = try database.makeReader()
         defer { reader.free() }
-        // Trees are found by name under the writer's lock, which is taken: ask the snapshot's roots alone.
+        // A lookup by name needs the writer's lock, which is held. The test therefore uses the snapshot's roots.
         let view = reader.pin()
         defer { reader.unpin() }
         guard view.word(0) == workload.state.number else { throw Difference("word \(view.word(0))") }
@@ -70,7 +70,7 @@ struct ReclaimTests {
     #expect(failure == nil, "seed \(seed)")
   }
 
-  @Test func reclaimerAgreesWithTheRule() {
+  @Test func theReclaimerFreesExactlyTheUnpinnedPages() {
     var random = SeededGenerator(11)
     for _ in 0..<300 {
       var reclaimer = Reclaimer()
@@ -107,7 +107,7 @@ struct ReclaimTests {
     }
   }
 
-  @Test func theEndOfASnapshotFreesWhatOnlyItHeld() throws {
+  @Test func endingASnapshotFreesThePagesOnlyItHeld() throws {
     let database = try Database(store: SimulatedPageStore(), path: "ends", options: options(pageSize: 512))
     let readers = try (0..<12).map { _ in try database.makeReader() }
     var snapshots: Set<SnapshotPointer> = []
@@ -155,7 +155,7 @@ struct ReclaimTests {
 
   private static let accounts = 200
 
-  /// A value that says what it should be: number of the batch, balance, and filling that follows from both and the key.
+  /// A self-checking value: the batch number, the balance, and filler derived from the batch number and the key.
   private static func value(key: UInt64, batch: UInt64, balance: UInt64) -> [UInt8] {
     var generator = SeededGenerator(key &* 31 &+ batch)
     var bytes: [UInt8] = []
@@ -192,7 +192,7 @@ struct ReclaimTests {
 
   private static func key(_ i: UInt64) -> [UInt8] { withUnsafeBytes(of: i.bigEndian) { [UInt8]($0) } }
 
-  @Test(arguments: [true, false]) func readersBesideAWriter(membarrier: Bool) throws {
+  @Test(arguments: [true, false]) func readersBesideAWriterSeeConsistentSnapshots(membarrier: Bool) throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.pageSize = 512
@@ -249,7 +249,7 @@ struct ReclaimTests {
     for done in threads { done.wait() }
     #expect(failures.withLock { $0 } == [])
     #expect(try database.check().isClean)
-    // Long churn in little space: pages are used again.
+    // The file stays small under long churn, because pages are reused.
     #expect(database.statistics.fileBytes < 64 << 20)
     database.close()
   }

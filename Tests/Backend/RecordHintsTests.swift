@@ -69,7 +69,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aTreeGetsARegionOnlyAfterManyGets() throws {
+  @Test func aTreeGetsAHintRegionOnlyAfterManyGets() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
     #expect(hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000).count == 0)
@@ -82,7 +82,7 @@ struct RecordHintsTests {
     #expect(hints.buckets(of: TreeID(0), entries: .max, gets: 1 << 40).count == 0)
   }
 
-  @Test func allRegionsLieWithin32MiB() throws {
+  @Test func allHintRegionsFitIn32MiB() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
     #expect(RecordHints.byteCount < 32 << 20)

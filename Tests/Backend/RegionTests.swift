@@ -1,4 +1,4 @@
-// Where free pages are taken.
+// The choice of the region from which free pages are allocated.
 
 import Testing
 
@@ -18,7 +18,7 @@ struct RegionTests {
 
   private func regions(_ pages: [PageID]?) -> Set<Int> { Set((pages ?? []).map { Int($0) / Self.region }) }
 
-  @Test func theEmptiestIsFilledFirst() throws {
+  @Test func theEmptiestRegionIsFilledFirst() throws {
     var free = try full()
     for (region, count) in [(1, 100), (2, 300), (3, 10)] {
       for i in 0..<count { free.release(PageID(region * Self.region + i), count: 1) }
@@ -29,17 +29,17 @@ struct RegionTests {
     #expect(free.allocate(11) == nil && regions(free.allocate(10)) == [3])
   }
 
-  @Test func whatIsToBeWrittenAnywayIsFilledFirst() throws {
+  @Test func anAlreadyDirtyRegionIsFilledFirst() throws {
     var free = try full()
     free.release(PageID(2 * Self.region), count: 100)
     #expect(regions(free.allocate(100)) == [2])
     free.release(PageID(2 * Self.region), count: 50)
     free.release(PageID(Self.region), count: 200)
     #expect(regions(free.allocate(50)) == [2])
-    // But for a few pages no region is written.
+    // A few free pages do not justify writing a region.
     free.release(PageID(2 * Self.region), count: 5)
     #expect(regions(free.allocate(100)) == [1])
-    // After a checkpoint none is to be written.
+    // After a checkpoint, no region is dirty.
     free.release(PageID(2 * Self.region + 5), count: 45)
     free.forgetTouchedRegions()
     #expect(regions(free.allocate(50)) == [1])
@@ -57,8 +57,8 @@ struct RegionTests {
     }
   }
 
-  /// A file that is to become shorter gives nothing from its end, wherever that is.
-  @Test(arguments: [2 * 512, 2 * 512 + 100]) func nothingIsTakenFromAnEndThatGoes(_ end: Int) throws {
+  /// A file that is being shrunk allocates nothing from its tail, wherever the tail begins.
+  @Test(arguments: [2 * 512, 2 * 512 + 100]) func noPageIsAllocatedBeyondAShrinkLimit(_ end: Int) throws {
     var free = try full()
     free.release(PageID(Self.region), count: 3 * Self.region)
     free.forbid(from: end)

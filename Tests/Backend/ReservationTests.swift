@@ -1,4 +1,4 @@
-// Little address space: a file is opened with as much room to grow as there is.
+// With little address space, an open reserves as much capacity for growth as it can.
 
 import Glibc
 import Testing
@@ -6,8 +6,9 @@ import Testing
 @testable import NeedletailBackend
 
 struct ReservationTests {
-  /// A limit that half of it is not free of: the first reservation is refused, as 1 TiB is where addresses have 39 bits.
-  @Test func reservesLessWhenRefused() throws {
+  /// Less than half of the limit is free, so the first reservation fails. A reservation of 1 TiB fails likewise with
+  /// 39-bit addresses.
+  @Test func openReservesLessUnderAnAddressSpaceLimit() throws {
     let directory = try TemporaryDirectory()
     let resource = __rlimit_resource_t(RLIMIT_AS.rawValue)
     var before = rlimit()
@@ -25,8 +26,8 @@ struct ReservationTests {
     database.close()
   }
 
-  /// A file larger than all address space: an error, and no mapping that ends before it.
-  @Test func refusesWhatCannotBeMapped() throws {
+  /// A file larger than the address space gives an error instead of a mapping that is too short.
+  @Test func openRejectsAFileTooLargeToMap() throws {
     // tmpfs allows a file of this length, and ext4 does not.
     let directory = try TemporaryDirectory(in: "/dev/shm")
     let path = directory.file("db")

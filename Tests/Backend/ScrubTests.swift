@@ -1,5 +1,5 @@
-// The scrub: every damaged byte of a page in use is found and named, and nothing else ever is, whatever a writer does
-// meanwhile.
+// The scrub finds and names every corrupt byte of a page in use. It reports nothing else, even during concurrent
+// writes.
 
 import Foundation
 import Synchronization
@@ -9,7 +9,7 @@ import Testing
 @testable import NeedletailSimulator
 
 struct ScrubTests {
-  /// A whole pass: pages looked at, and what was damaged.
+  /// Runs a whole pass. Returns the number of pages checked and the corruption found.
   private func pass(_ scrubber: Scrubber) -> (pages: UInt64, damage: [Scrubber.Damage]) {
     var pages: UInt64 = 0
     var damage: [Scrubber.Damage] = []
@@ -34,8 +34,8 @@ struct ScrubTests {
     try database.checkpoint()
   }
 
-  /// The system has no descriptor left: an error, and a scrub later.
-  @Test func noDescriptorIsAnError() throws {
+  /// Without a free file descriptor, the scrubber throws. A later scrub works.
+  @Test func creatingAScrubberFailsWithoutFileDescriptors() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"), options(pageSize: 4096))
     defer { database.close() }
@@ -53,7 +53,7 @@ struct ScrubTests {
     #expect(pass(try Scrubber(database)).damage == [])
   }
 
-  @Test(arguments: seeds(4)) func soundFileIsSound(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aScrubOfAnIntactFileReportsNoCorruption(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "sound", options: options(pageSize: seed % 2 == 0 ? 4096 : 512))
@@ -75,8 +75,8 @@ struct ScrubTests {
     }
   }
 
-  /// One damaged byte in each page in use, one after the other.
-  @Test(arguments: seeds(2)) func everyPageIsLookedAt(seed: UInt64) throws {
+  /// Corrupts one byte in each page in use, one page at a time.
+  @Test(arguments: seeds(2)) func aScrubDetectsCorruptionInEveryLivePage(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "damaged", options: options(pageSize: 512))
@@ -98,7 +98,7 @@ struct ScrubTests {
       let byte = (store.base + at).byte(0)
       store.damage([byte ^ UInt8(1 + random.below(255))], at: at)
       let found = Set(pass(scrubber).damage.map(\.page))
-      // A byte behind the value's end is no damage: short values end within their first page.
+      // A short value ends within its first page, and a change after its end is not corruption.
       let isSlack = inRuns[page] == page && found.isEmpty
       if !isSlack { #expect(found == [UInt32(inRuns[page] ?? page)], "seed \(seed) page \(page) byte \(at % 512)") }
       if isSlack { #expect(try database.check().isClean) }
@@ -107,9 +107,9 @@ struct ScrubTests {
     #expect(pass(scrubber).damage == [])
   }
 
-  /// What no tree reaches: both meta pages and both areas' bitmap pages, a flipped bit in each, one after the other. Of
-  /// the checkpoint that is not the newest nothing else looks at them: the check is content.
-  @Test(arguments: [512, 4096, 65536]) func metaAndBitmapPagesAreLookedAt(pageSize: Int) throws {
+  /// Flips a bit in each page that no tree reaches: both meta pages and the bitmap pages of both areas. Only the scrub
+  /// reads those of the older checkpoint, so the check stays clean.
+  @Test(arguments: [512, 4096, 65536]) func aScrubDetectsCorruptMetaAndBitmapPages(pageSize: Int) throws {
     var random = SeededGenerator(UInt64(pageSize))
     let store = SimulatedPageStore(capacity: 32 << 20)
     let database = try Database(store: store, path: "care", options: options(pageSize: pageSize))
@@ -182,8 +182,8 @@ struct ScrubTests {
     }
   }
 
-  /// A whole meta page, but not the one that was written last.
-  @Test func lostWriteOfAMetaPage() throws {
+  /// The meta page is intact, but is not the one that was written last.
+  @Test func aScrubDetectsALostWriteOfAMetaPage() throws {
     var random = SeededGenerator(5)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "lost", options: options(pageSize: 4096))
@@ -197,8 +197,8 @@ struct ScrubTests {
     #expect(damage == [Scrubber.Damage(page: 0, reason: .stale, place: "meta", error: nil)])
   }
 
-  /// Pages are freed, reused and rewritten as fast as a writer can, and checkpoints go on: no false alarm.
-  @Test(arguments: seeds(2)) func besideAWriter(seed: UInt64) throws {
+  /// A writer frees, reuses and rewrites pages as fast as it can, with checkpoints. The scrub raises no false alarm.
+  @Test(arguments: seeds(2)) func besideAWriterAScrubReportsOnlyRealCorruption(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"), options(pageSize: seed % 2 == 0 ? 4096 : 512))
     let isOver = Atomic<Bool>(false)
@@ -226,7 +226,8 @@ struct ScrubTests {
     }
     isOver.store(true, ordering: .relaxed)
     while !thread.isFinished { usleep(1000) }
-    // The same file with damage behind the engine's back: seen on disk although the page cache has been read before.
+    // The file is now corrupted from outside. The scrub detects that on disk, although it has read the page cache
+    // before.
     let page = try database.withSnapshot { Int($0.snapshot.pointee.roots[1].page) }
     let file = open(directory.file("db"), O_RDWR)
     var byte: UInt8 = 0
@@ -239,8 +240,8 @@ struct ScrubTests {
     database.close()
   }
 
-  /// Readers that stay behind are reported with what they hold, others are not.
-  @Test func readersHoldingBack() throws {
+  /// Only readers of old snapshots are reported, with the bytes that they hold.
+  @Test func onlyReadersOfOldSnapshotsAreReportedAsHoldingPages() throws {
     var random = SeededGenerator(1)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "readers", options: options(pageSize: 512))

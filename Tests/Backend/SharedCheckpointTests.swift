@@ -8,13 +8,13 @@ import Testing
 @testable import NeedletailBackend
 @testable import NeedletailSimulator
 
-/// A simulated disk for several threads. `synced` runs when a sync has written all it will, and before it returns: what is
-/// written meanwhile is not covered.
+/// A simulated disk for several threads. The hook runs after a sync has written its data and before it returns, so the
+/// sync does not cover writes during the hook.
 private final class SharedStore: PageStore, @unchecked Sendable {
   let disk = SimulatedPageStore()
   private let lock = Lock()
   private let hook = Guarded<(@Sendable () -> Void)?>(nil)
-  /// So many more syncs succeed.
+  /// The number of syncs that will still succeed.
   let syncsLeft = Atomic(Int.max)
 
   var base: UnsafeRawPointer { disk.base }
@@ -52,7 +52,7 @@ private final class SharedStore: PageStore, @unchecked Sendable {
   func release(offset: UInt64, count: UInt64) { withDisk { $0.release(offset: offset, count: count) } }
   func close() {}
 
-  /// The disk if the power went now and took all that no sync had written.
+  /// The disk after a power cut now, which loses all unsynced writes.
   func afterPowerCut() -> SimulatedPageStore {
     var random = SeededGenerator(1)
     return withDisk { $0.powerCut(.none, using: &random) }
@@ -66,7 +66,7 @@ struct SharedCheckpointTests {
     }
   }
 
-  /// What each of `threads` put last.
+  /// The last value that each of `threads` put.
   private static func values(_ image: SimulatedPageStore, threads: Int) throws -> [Int] {
     let database = try Database(store: image, path: "image", options: options(pageSize: 512))
     defer { database.close() }
@@ -77,7 +77,8 @@ struct SharedCheckpointTests {
     }
   }
 
-  /// Threads 1 to 7 run `body` and publish an update each while thread 0 is in the middle of a checkpoint, which goes on then.
+  /// Threads 1 to 7 run `body` and publish one update each while thread 0 is inside a checkpoint. That checkpoint then
+  /// continues.
   private func publishDuringACheckpoint(
     _ store: SharedStore, _ database: Database, syncsLeft: Int = .max, _ body: @escaping @Sendable (Int) -> Void
   ) throws {
@@ -94,7 +95,7 @@ struct SharedCheckpointTests {
     for thread in threads.withLock({ $0 }) { thread.join() }
   }
 
-  @Test func oneCheckpointForAllThatCameDuringAnother() throws {
+  @Test func updatesDuringACheckpointShareTheNextOne() throws {
     let store = SharedStore()
     let database = try Database(store: store, path: "shared", options: options(pageSize: 512))
     let before = database.statistics.checkpoints
@@ -111,7 +112,7 @@ struct SharedCheckpointTests {
     database.close()
   }
 
-  @Test func aFailureReachesAllWhoWait() throws {
+  @Test func aFailedCheckpointFailsEveryWaitingUpdate() throws {
     let store = SharedStore()
     let database = try Database(store: store, path: "failing", options: options(pageSize: 512))
     let failures = Atomic(0)
@@ -127,7 +128,7 @@ struct SharedCheckpointTests {
     database.close()
   }
 
-  /// The power goes at any operation of any thread: updates that had returned are there.
+  /// After a power cut at any operation of any thread, every update that had returned is present.
   @Test(arguments: seeds(6)) func acknowledgedUpdatesSurviveEveryCrash(seed: UInt64) throws {
     let threads = 5
     let store = SharedStore()
@@ -175,7 +176,7 @@ struct SharedCheckpointTests {
   }
 
   /// Each thread's last update that returned is there, and the next one found the database closed.
-  @Test func closingBesideDurableUpdates() throws {
+  @Test func closingDuringDurableUpdatesKeepsAcknowledgedOnes() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)

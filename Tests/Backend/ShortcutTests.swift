@@ -1,4 +1,4 @@
-// Edits that skip a descent, or fetch pages ahead, come to what plain puts do.
+// Edits that skip a descent or prefetch pages give the same results as plain puts.
 
 import Testing
 
@@ -14,7 +14,8 @@ struct ShortcutTests {
     return try Database.open(directory.file("db"), options)
   }
 
-  @Test(arguments: KeyShape.allCases, seeds(2)) func placesAgainstAModel(shape: KeyShape, seed: UInt64) throws {
+  @Test(arguments: KeyShape.allCases, seeds(2))
+  func putsAtRememberedPositionsMatchAModel(shape: KeyShape, seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory)
     defer { database.close() }
@@ -50,7 +51,7 @@ struct ShortcutTests {
     }
   }
 
-  @Test func leavesAreExpectedBelowBranchesThatTheBatchHasCopied() throws {
+  @Test func prefetchFindsLeavesBelowBranchesThatTheBatchHasCopied() throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory)
     defer { database.close() }

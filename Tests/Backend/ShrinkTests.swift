@@ -1,5 +1,5 @@
-// The file's end goes back to the file system: nothing is lost, readers keep what they pinned, and a crash at any operation
-// leaves a whole database.
+// A shrink returns the file's tail to the file system. Nothing is lost, readers keep their snapshots, and a crash at
+// any operation leaves an intact database.
 
 import Testing
 
@@ -17,14 +17,14 @@ struct ShrinkTests {
     }
   }
 
-  @Test(arguments: [512, 4096]) func aFileOfManyDeletionsBecomesShort(pageSize: Int) throws {
+  @Test(arguments: [512, 4096]) func aShrinkTruncatesTheFileAfterManyDeletions(pageSize: Int) throws {
     let directory = try TemporaryDirectory()
     var settings = options(pageSize: pageSize)
     settings.reservation = 1 << 30
     let database = try Database.open(directory.file("db"), settings)
     let tree = try database.write { try $0.openTree("t") }
     let other = try database.write { try $0.openTree("other") }
-    // Values of all kinds, the survivors everywhere.
+    // Values of all sizes. The surviving entries are spread over the whole file.
     let value = { (i: Int) in [UInt8](repeating: UInt8(i & 255), count: i % 49 == 0 ? 20_000 : 150) }
     try fill(database, tree, 0..<40_000, value: value)
     try fill(database, other, 0..<100, value: value)
@@ -43,7 +43,7 @@ struct ShrinkTests {
       uniqueKeysWithValues: (0..<40_000).filter { $0 % 25 == 0 }.map { (Self.key($0), value($0)) })
     try database.withSnapshot { try $0.tree(tree).compare(expected) }
     #expect(try database.shrink().outcome == .compact)
-    // It grows again, and opens again.
+    // The file can grow and be reopened afterwards.
     try fill(database, tree, 0..<5_000, value: value)
     try database.expectSound()
     try database.checkpoint()
@@ -54,8 +54,8 @@ struct ShrinkTests {
     again.close()
   }
 
-  /// What lives at the end can move, and the reader that pinned it there keeps the end.
-  @Test func aReaderHoldsTheEnd() throws {
+  /// Live pages in the tail can move, but a reader that pinned them there prevents the truncation.
+  @Test func aPinnedReaderPreventsTruncation() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "held", options: options(pageSize: 4096))
     let tree = try database.write { try $0.openTree("t") }
@@ -83,7 +83,7 @@ struct ShrinkTests {
   }
 
   /// Writers that need the space get it, at any moment.
-  @Test func writersComeFirst() throws {
+  @Test func aShrinkYieldsToWritersThatNeedTheSpace() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "needed", options: options(pageSize: 4096))
     let tree = try database.write { try $0.openTree("t") }
@@ -111,8 +111,8 @@ struct ShrinkTests {
     database.close()
   }
 
-  /// Whichever meta page a recovery finds, it is content with the shorter file.
-  @Test func bothMetaPagesKnowTheShorterFile() throws {
+  /// Both meta pages are valid for the shorter file, so recovery may use either.
+  @Test func eitherMetaPageRecoversTheShrunkFile() throws {
     for slot in [0, 1] {
       let store = SimulatedPageStore(capacity: 64 << 20)
       let database = try Database(store: store, path: "both", options: options(pageSize: 4096))
@@ -131,8 +131,8 @@ struct ShrinkTests {
     }
   }
 
-  /// A crash at every operation of a shrink, and of what follows it.
-  @Test(arguments: seeds(3)) func everyOperation(seed: UInt64) throws {
+  /// A crash at every operation of a shrink and of the following writes.
+  @Test(arguments: seeds(3)) func aCrashAtAnyOperationOfAShrinkRecoversACheckpoint(seed: UInt64) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 1024)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "simulated", options: options(pageSize: 1024))
@@ -164,8 +164,9 @@ struct ShrinkTests {
     #expect(store.violations.isEmpty, "seed \(seed)")
   }
 
-  /// Each operation of a shrink fails once: a typed error, and what opens afterwards is whole.
-  @Test(arguments: SimulatedPageStore.Fault.allCases) func failures(fault: SimulatedPageStore.Fault) throws {
+  /// Each operation of a shrink fails once. The error is typed, and the database reopens intact.
+  @Test(arguments: SimulatedPageStore.Fault.allCases)
+  func aFaultAtAnyOperationOfAShrinkLeavesAnIntactFile(fault: SimulatedPageStore.Fault) throws {
     var number = 0
     while true {
       let store = SimulatedPageStore()

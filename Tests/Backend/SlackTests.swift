@@ -1,4 +1,5 @@
-// A file grows for speed only where that pays, within its bound, and never against a full disk or a shrinking.
+// A file gains slack only where that speeds up writes, and within its bound. Slack yields to a full disk and to a
+// shrink.
 
 import NeedletailSimulator
 import Testing
@@ -36,7 +37,7 @@ struct SlackTests {
       }
     }
 
-    /// Gives the regions that the last batch was written to.
+    /// Returns the number of regions that the last batch was written to.
     @discardableResult func churn(batches: Int, of size: Int = 600) throws -> Int {
       var regions: Set<UInt64> = []
       store.observer = { if case .write(let offset, _) = $0 { regions.insert(offset >> 21) } }
@@ -50,7 +51,7 @@ struct SlackTests {
     }
   }
 
-  @Test func scatteredOverwritesLieTogether() throws {
+  @Test func slackGathersScatteredOverwritesInFewRegions() throws {
     let (tight, loose) = (try Loaded(slack: 0), try Loaded(slack: 1))
     #expect(loose.ratio < 1.35)
     try loose.churn(batches: 50, of: 100)
@@ -61,7 +62,7 @@ struct SlackTests {
     #expect(try loose.database.check().isClean)
   }
 
-  @Test func aFullDiskRefusesNothingForIt() throws {
+  @Test func noWriteFailsForLackOfSlackOnAFullDisk() throws {
     let loaded = try Loaded(slack: 1)
     loaded.store.spaceLimit = loaded.store.size
     try loaded.churn(batches: 10)
@@ -71,7 +72,7 @@ struct SlackTests {
     #expect(loaded.ratio > 1.35, "room is taken when it is back")
   }
 
-  @Test func itIsGivenBackBesideAWriter() throws {
+  @Test func aShrinkReleasesSlackDespiteConcurrentWrites() throws {
     let loaded = try Loaded(slack: 3)
     try loaded.churn(batches: 12)
     #expect(loaded.ratio > 1.35)

@@ -1,5 +1,5 @@
-// What the checker is for: every way in which a tree can be wrong though each page's checksum is right. Each damage is cut
-// into a sound file, which must then be found unsound, for the right reason.
+// Every way in which a tree can be invalid although each page's checksum is valid. Each corruption is applied to an
+// intact file, and the checker must report it with the right reason.
 
 import Testing
 
@@ -230,7 +230,7 @@ struct StructureTests {
     }
   }
 
-  @Test func checkerSeesEveryDamage() throws {
+  @Test func theCheckerDetectsEveryStructuralCorruption() throws {
     let patient = try Patient(pageSize: 512)
     #expect(patient.find(.branch, level: 2).count > 0)
     for damage in Self.damages {
@@ -245,7 +245,7 @@ struct StructureTests {
     }
   }
 
-  /// The garbage makes the sizes add up, so only the search for overlaps can tell.
+  /// The garbage count makes the sizes add up, so only the search for overlaps can detect the fault.
   @Test(arguments: seeds(2)) func aLeafIsValidOnlyIfNoRecordsOverlap(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let page = UnsafeMutableRawPointer.allocate(byteCount: 512, alignment: 8)
@@ -269,7 +269,7 @@ struct StructureTests {
     }
   }
 
-  @Test func checkerSeesAWrongSample() throws {
+  @Test func theCheckerDetectsAWrongKeyHeadSample() throws {
     let patient = try Patient(pageSize: 4096, count: 3000)
     let victim = patient.copy()
     let id = try Self.branch(victim, 1, separators: 16)

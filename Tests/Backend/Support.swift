@@ -5,7 +5,7 @@ import Foundation
 
 @testable import NeedletailBackend
 
-/// Ways in which keys can be nasty to a tree that strips prefixes and compares heads.
+/// Key shapes that stress a tree that strips prefixes and compares key heads.
 enum KeyShape: CaseIterable {
   case short, sharedPrefix, equalHeads, noPrefix, nested, long, zeros, tooLongForAPage
 
@@ -22,7 +22,7 @@ enum KeyShape: CaseIterable {
     case .nested: key = (0..<(i % 9 + 1)).flatMap { _ in Array("/x".utf8) } + digits
     case .long: key = [UInt8](repeating: UInt8(i % 3), count: keyMax - 1 - i % 7) + [UInt8(i & 127)]
     case .tooLongForAPage:
-      // Some alone with their first bytes, most in two groups, told apart early or late.
+      // Some keys have unique first bytes. Most fall into two groups, and differ early or late.
       let first = [UInt8](repeating: UInt8(i % 7 == 0 ? i & 127 : i % 2), count: keyMax)
       let rest = i % 3 == 0 ? padded : [UInt8](repeating: 9, count: i % 5 * keyMax) + padded
       return first + rest

@@ -1,4 +1,4 @@
-// A thread of its own for tests of what several do at once: a pool might have fewer than wait for each other.
+// A dedicated thread for concurrency tests. A pool might have fewer threads than wait for each other.
 
 import Glibc
 

@@ -1,4 +1,4 @@
-// Figures per tree against what was put, and pages shown to people.
+// Compares per-tree statistics with the stored entries, and tests the human-readable page dumps.
 
 import Testing
 
@@ -25,7 +25,7 @@ struct TreeStatisticsTests {
     return (database, store, model)
   }
 
-  @Test(arguments: seeds(5)) func figures(seed: UInt64) throws {
+  @Test(arguments: seeds(5)) func treeStatisticsMatchTheStoredEntries(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let (database, _, model) = try database(&random)
     defer { database.close() }
@@ -49,8 +49,8 @@ struct TreeStatisticsTests {
     #expect(figures.reduce(0) { $0 + $1.pages } * 512 == database.statistics.liveBytes)
   }
 
-  /// Trees that share pages have figures of their own, and all pages count once.
-  @Test(arguments: seeds(5)) func manyTrees(seed: UInt64) throws {
+  /// Trees that share pages have separate statistics, and each page counts once.
+  @Test(arguments: seeds(5)) func treesThatSharePagesHaveSeparateStatistics(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "figures", options: options(pageSize: 512))
@@ -90,8 +90,8 @@ struct TreeStatisticsTests {
     PageDump.text(UnsafeRawBufferPointer(start: store.base + page * 512, count: 512), number: UInt64(page))
   }
 
-  /// Every page of a sound file is of a kind, and right; keys and values are readable.
-  @Test func soundPages() throws {
+  /// The dump shows every page of an intact file as valid and with its kind. Keys and values are readable.
+  @Test func aPageDumpDescribesIntactPages() throws {
     var random = SeededGenerator(1)
     let (database, store, _) = try database(&random)
     try database.put("text", Array("greeting".utf8), Array("hello \"you\"\n".utf8))
@@ -113,8 +113,8 @@ struct TreeStatisticsTests {
     #expect(meta.contains("checkpoint") && meta.contains("\"some\""))
   }
 
-  /// Pages with random damage, right checksum or not, are shown without a trap.
-  @Test(arguments: seeds(6)) func damagedPages(seed: UInt64) throws {
+  /// Randomly corrupted pages are dumped without a trap, whether or not the checksum matches.
+  @Test(arguments: seeds(6)) func aPageDumpReportsCorruptionWithoutTrapping(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let (database, store, _) = try database(&random)
     defer { database.close() }

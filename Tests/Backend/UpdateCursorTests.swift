@@ -1,4 +1,5 @@
-// Cursors of an update beside its edits, against a sorted array. Public names only.
+// Compares cursors that are interleaved with their update's edits with a sorted array. These tests use only the public
+// API.
 
 import NeedletailBackend
 import Testing
@@ -60,9 +61,9 @@ struct UpdateCursorTests {
     return tree
   }
 
-  // MARK: What loops expect
+  // MARK: Edits during iteration
 
-  @Test(arguments: [true, false]) func deletingEverythingOnTheWay(forward: Bool) throws {
+  @Test(arguments: [true, false]) func aCursorCanDeleteEveryEntryWhileIterating(forward: Bool) throws {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
@@ -86,7 +87,7 @@ struct UpdateCursorTests {
     #expect(try database.check().isClean)
   }
 
-  @Test(arguments: [true, false]) func deletingEverySecond(forward: Bool) throws {
+  @Test(arguments: [true, false]) func aCursorThatDeletesEverySecondEntrySkipsNone(forward: Bool) throws {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
@@ -110,8 +111,9 @@ struct UpdateCursorTests {
     }
   }
 
-  /// Entries put before the cursor are not met, those behind it are; replacing under it moves nothing.
-  @Test func insertingAroundTheCursor() throws {
+  /// The cursor visits entries inserted after its position, but not those before it. Replacing its entry does not move
+  /// it.
+  @Test func aCursorVisitsOnlyInsertionsAheadOfIt() throws {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
@@ -138,7 +140,7 @@ struct UpdateCursorTests {
     #expect(try database.check().isClean)
   }
 
-  @Test func nowhere() throws {
+  @Test func anUnpositionedCursorNeitherStepsNorEdits() throws {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
@@ -159,7 +161,7 @@ struct UpdateCursorTests {
   // MARK: Any edits, any moves
 
   /// Two cursors on one tree, and every edit there is.
-  @Test(arguments: seeds(60)) func againstASortedArray(seed: UInt64) throws {
+  @Test(arguments: seeds(60)) func randomCursorMovesAndEditsMatchASortedArray(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     let database = try database(directory, pageSize: [512, 512, 4096][random.below(3)])
@@ -202,7 +204,7 @@ struct UpdateCursorTests {
     [UInt8](repeating: UInt8(random.below(256)), count: random.below(12) == 0 ? random.below(3000) : random.below(40))
   }
 
-  /// Beside the cursors.
+  /// Makes one edit that bypasses the cursors.
   private func edit(
     _ update: borrowing Update, _ tree: TreeName, _ model: inout SortedModel, _ random: inout SeededGenerator
   ) throws {
@@ -216,7 +218,7 @@ struct UpdateCursorTests {
       let count = try update.delete(from: from.span.bytes, to: to.span.bytes, in: tree)
       guard count == UInt64(gone.count) else { throw Difference(what: "range of \(count), not \(gone.count)") }
     case 1:
-      // As long as the key behind the last one fits.
+      // Appends only while the successor of the last key fits.
       guard let last = model.entries.last?.key, last.count < 100 else { return }
       try update.append((last + [1]).span.bytes, byte(9).span.bytes, in: tree)
       model.put(last + [1], [9])
@@ -235,7 +237,7 @@ struct UpdateCursorTests {
     }
   }
 
-  /// One move or edit of a cursor, and a look at where it is.
+  /// Moves a cursor or edits through it, then checks its position.
   @_lifetime(cursor: copy cursor)
   private func use(
     _ cursor: inout UpdateCursor, _ place: inout [UInt8]?, _ model: inout SortedModel, _ random: inout SeededGenerator

@@ -1,4 +1,4 @@
-// The first read of a page after opening compares its checksum: damage is an error, never an answer.
+// The first read of a page after opening verifies its checksum, so corruption gives an error and never a value.
 
 import Foundation
 import Testing
@@ -12,7 +12,7 @@ struct VerifiedReadTests {
   }
 
   /// A value in a leaf and one in an overflow run, each with one bit flipped on disk.
-  @Test(arguments: [20, 20_000]) func aFlippedBitIsAnError(length: Int) throws {
+  @Test(arguments: [20, 20_000]) func aVerifiedReadDetectsAFlippedBit(length: Int) throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -29,7 +29,7 @@ struct VerifiedReadTests {
     try bytes.write(to: URL(fileURLWithPath: path))
 
     #expect(try outcome(path, verifies: true, length) == "corrupt")
-    // Unasked, a read does not look: the wrong bytes come back, which shows what the check is worth.
+    // Without verification, the read returns the wrong bytes. This shows that the check is needed.
     #expect(try outcome(path, verifies: false, length) == "wrong")
   }
 
@@ -45,7 +45,7 @@ struct VerifiedReadTests {
       do {
         return try snapshot.tree(tree).value(key(17)) == value(17, length) ? "right" : "wrong"
       } catch DatabaseError.corrupt(_, .checksum) {
-        // Again and again, not only the first time.
+        // Every later read fails too.
         #expect(throws: DatabaseError.self) { try snapshot.tree(tree).value(key(17)) }
         return "corrupt"
       }

@@ -1,12 +1,12 @@
-// A seeded workload on a simulated disk beside a naive model: batches (some abandoned), several trees, overflow values,
-// user words, checkpoints with batches in their middle, readers that stay pinned. What crash, fault and reclaim tests drive.
+// A seeded workload on a simulated disk, with a naive model. It has batches (some abandoned), several trees, overflow
+// values, user words, batches during checkpoints, and pinned readers. The crash, fault and reclaim tests drive it.
 
 import Testing
 
 @testable import NeedletailBackend
 @testable import NeedletailSimulator
 
-/// What a snapshot holds. `number` counts batches and is kept in user word 0 as well.
+/// The contents of a snapshot. `number` counts batches and is also stored in user word 0.
 struct ModelState: Equatable {
   var number: UInt64 = 0
   var trees: [String: [[UInt8]: [UInt8]]] = [:]
@@ -60,7 +60,7 @@ extension TreeView {
 }
 
 extension Database {
-  /// Throws unless the tree checker is content and each page of the file is accounted for.
+  /// Throws unless the tree checker finds no problem and each page of the file is accounted for.
   func expectSound() throws {
     let report = try check()
     guard report.isClean else { throw Difference("check: \(report.problems.prefix(5))") }
@@ -89,7 +89,7 @@ final class Workload {
   let store: SimulatedPageStore
   let database: Database
   private(set) var state: ModelState
-  /// The newest state that is known to be durable, and the one a checkpoint is at work on.
+  /// The newest state that is known to be durable, and the state of the checkpoint in flight.
   private(set) var durable: ModelState
   private(set) var begun: ModelState?
   private var pinned: [(reader: ReaderHandle, view: SnapshotView, state: ModelState)] = []
@@ -129,7 +129,7 @@ final class Workload {
 
   private struct Abandoned: Error {}
 
-  /// True inside `batch`, where the writer's lock is held: what watches the disk must not begin another then.
+  /// True inside `batch`, where the writer's lock is held. A disk observer must not begin another batch then.
   private(set) var isWriting = false
   /// How often a batch has written a part of itself.
   private(set) var spills = 0
@@ -164,7 +164,7 @@ final class Workload {
   private func edit(_ batch: WriteBatch, _ next: inout ModelState) throws {
     let name = names[random.below(names.count)]
     let tree = try batch.openTree(name)
-    // Opened is made, also where nothing is put into it.
+    // Opening a tree creates it, even if nothing is put into it.
     if next.trees[name] == nil { next.trees[name] = [:] }
     let key = shapes[random.below(shapes.count)].key(random.below(keys), keyMax: database.geometry.keyMax)
     if random.below(25) == 0 {
@@ -189,7 +189,7 @@ final class Workload {
     switch random.below(largeValues ? 8 : 12) {
     case 0: length = 0
     case 1: length = random.below(4 * database.geometry.pageSize)
-    // Now and then more than a group of 512-byte pages has room for.
+    // Some values exceed the capacity of a group of 512-byte pages.
     case 2 where largeValues: length = random.below(12) == 0 ? 2_100_000 : random.below(500_000)
     default: length = random.below(50)
     }
@@ -214,7 +214,7 @@ final class Workload {
     begun = nil
   }
 
-  /// Gives the file's end back; on the way there what is published becomes durable.
+  /// Truncates the file's tail, which also makes the published state durable.
   func shrink() throws -> ShrinkReport {
     begun = state
     isWriting = true
@@ -225,7 +225,7 @@ final class Workload {
     return report
   }
 
-  /// A tree that the workload did not make, empty at the next batch.
+  /// Adds a tree that the workload did not create. It must be empty at the next batch.
   func adopt(_ name: String) { state.trees[name] = [:] }
 
   func pin() throws {

@@ -95,7 +95,7 @@ struct GateTests {
   }
 
   @Test(arguments: [(true, true, 0), (true, false, 2), (false, false, 0)])
-  func onlyAnUnfinishedRunMayNotLackResults(marksEnd: Bool, finished: Bool, code: Int) throws {
+  func missingResultsFailTheGateOnlyForAnUnfinishedRun(marksEnd: Bool, finished: Bool, code: Int) throws {
     let (whole, part) = (
       try run("", #""test": "count""#), try run("", header: #""marks_end": \#(marksEnd)"#, finished: finished)
     )
@@ -118,7 +118,7 @@ struct SignificanceTests {
     #expect(abs(StudentT(freedom: freedom).quantile(0.05) - quantile) < 0.001)
   }
 
-  @Test func holmsCorrectionKeepsTheOrderOfTheChances() {
+  @Test func holmsCorrectionKeepsTheOrderOfThePValues() {
     #expect(holm([0.25, 0.0625, 0.1875]) == [0.375, 0.1875, 0.375])
   }
 

@@ -36,7 +36,7 @@ private final class Rig {
 }
 
 struct RunnerTests {
-  @Test func configurationsTakeTurnsLoadByLoad() throws {
+  @Test func configurationsAreInterleavedLoadByLoad() throws {
     let rig = Rig()
     let steps = [("get", 2), ("put", 1)].map { test, count in
       Step(title: test, repetitions: count, trials: ["a", "b"].map { rig.trial($0, test: test) })

@@ -1,11 +1,11 @@
-// The checker's verdict on thousands of small random histories, true ones and ones made by a store that cheats, compared
-// with trying every order of plain specifications.
+// Compares the checker's verdict with a search of every order under plain specifications. The thousands of small random
+// histories come from correct and from faulty stores.
 import Testing
 
 @testable import NeedletailChecker
 
 @Suite struct BruteForceTests {
-  /// Compares and tells how many had an order.
+  /// Compares the verdicts, and prints how many histories were linearizable.
   private func compare<S: Specification>(_ kind: S.Type, _ name: String, histories: Int, calls: Int) {
     var linearizable = 0
     var others = 0
@@ -32,7 +32,11 @@ import Testing
     }
   }
 
-  @Test func registers() { compare(RegisterSpecification.self, "registers", histories: 4000, calls: 10) }
-  @Test func texts() { compare(TextSpecification<FewTexts>.self, "texts", histories: 4000, calls: 8) }
-  @Test func stores() { compare(StoreSpecification.self, "stores", histories: 6000, calls: 8) }
+  @Test func registerVerdictsMatchBruteForce() {
+    compare(RegisterSpecification.self, "registers", histories: 4000, calls: 10)
+  }
+  @Test func keyValueVerdictsMatchBruteForce() {
+    compare(TextSpecification<FewTexts>.self, "texts", histories: 4000, calls: 8)
+  }
+  @Test func storeVerdictsMatchBruteForce() { compare(StoreSpecification.self, "stores", histories: 6000, calls: 8) }
 }

@@ -1,4 +1,4 @@
-// What is read, and what is refused with which words.
+// The history formats that the checker accepts, and its error messages for malformed ones.
 import Testing
 
 @testable import NeedletailChecker
@@ -18,7 +18,7 @@ import Testing
 
   // MARK: Jepsen
 
-  @Test func jepsenTakesBlanksNemesisAndOtherLoggers() throws {
+  @Test func theJepsenParserSkipsBlanksNemesisAndOtherLoggers() throws {
     let text = """
       INFO  jepsen.core - Everything looks good!
       INFO  jepsen.util - :nemesis :info :start nil
@@ -33,8 +33,8 @@ import Testing
     #expect(try word(text.replacing("\n", with: "\r\n")) == "linearizable")
   }
 
-  /// What is unanswered may come late, and a compare-and-set that was refused has met another value.
-  @Test func jepsenUnansweredAndRefused() throws {
+  /// An operation without a response may take effect late. A failed compare-and-set has seen another value.
+  @Test func jepsenTimeoutsAreIndeterminateAndAFailedCASIsAMismatch() throws {
     func log(_ events: String...) -> String { events.map { "INFO  jepsen.util - \($0)\n" }.joined() }
     let late = log(
       "0 :invoke :write 1", "0 :info :write :timed-out", "1 :invoke :read nil", "1 :ok :read nil",
@@ -47,7 +47,7 @@ import Testing
     #expect(try word(refused.replacing(":fail :cas [1 2]", with: ":fail :cas :timed-out")) == "linearizable")
   }
 
-  @Test func jepsenRefusals() {
+  @Test func malformedJepsenLogsReportLineAndReason() {
     let cases: [(String, Int, String)] = [
       ("INFO  jepsen.util - 0 :invoke :wri", 1, "too few fields"),
       ("INFO  jepsen.util - x :invoke :read nil", 1, "invalid process number"),
@@ -70,7 +70,7 @@ import Testing
 
   // MARK: Key-value logs
 
-  @Test func keyValueTakesEscapesAndAnyOrderOfFields() throws {
+  @Test func theKeyValueParserAcceptsEscapesAndAnyFieldOrder() throws {
     let text = #"""
       {:type :invoke :f :put :value "a\"\\\n\x41" :key "k" :process 0}
       {:process 0, :type :ok, :f :put, :key "k", :value "a\"\\\n\u"}
@@ -80,7 +80,7 @@ import Testing
     #expect(try word(good) == "linearizable")
   }
 
-  @Test func keyValueRefusals() {
+  @Test func malformedKeyValueLogsReportLineAndReason() {
     let begin = "{:process 0, :type :invoke, :f :put, :key \"k\", :value \"v\"}\n"
     let cases: [(String, Int, String)] = [
       ("{:process 0, :type :invoke, :f :put, :key \"k\"}", 1, ":value is missing"),
@@ -106,7 +106,7 @@ import Testing
 
   // MARK: Own histories
 
-  @Test func storeRefusals() {
+  @Test func malformedStoreHistoriesReportLineAndReason() {
     let put = "{:process 0, :time 5, :type :invoke, :f :put, :key \"k\", :value \"v\"}\n"
     let cases: [(String, Int, String)] = [
       ("{:history :other, :version 1}", 1, "version 1"),
@@ -131,7 +131,7 @@ import Testing
     }
   }
 
-  @Test func noHistoryAtAll() throws {
+  @Test func inputThatIsNoHistoryIsRejected() throws {
     #expect(refusal("")?.reason == "the file is empty")
     #expect(refusal("\n \n\t\n")?.reason == "the file is empty")
     #expect(refusal("\nhello\n")?.line == 2)
@@ -142,10 +142,11 @@ import Testing
     #expect(throws: HistoryError("larger than 256 MiB")) { try HistoryFile.read("/dev/zero") }
   }
 
-  // MARK: Damage
+  // MARK: Corruption
 
-  /// Histories with bytes changed, dropped or doubled, and cut short: a verdict or an error, never a trap, in bounded time.
-  @Test func damagedHistories() {
+  /// Histories with changed, dropped or duplicated bytes, or truncated ones, give a verdict or an error in bounded
+  /// time. They never trap.
+  @Test func corruptHistoriesGiveAVerdictOrAnError() {
     let telling = Array("0123456789 {}[]\":-\\".utf8)
     var refused = 0
     var judged = 0

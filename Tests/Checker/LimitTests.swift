@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailChecker
 
 @Suite struct LimitTests {
-  /// Writes that overlap in every way and reads that nothing explains: as many configurations as one likes.
+  /// Overlapping writes and inexplicable reads, which give the search arbitrarily many configurations.
   private static func hard(_ count: Int) -> String {
     var lines: [String] = []
     for process in 0..<count { lines.append("\(process) :invoke :cas [\(process % 7) \((process * 3 + 1) % 7)]") }
@@ -22,7 +22,7 @@ import Testing
     (0..<count).map { "INFO  jepsen.util - 0 :invoke :write \($0)\nINFO  jepsen.util - 0 :ok :write \($0)\n" }.joined()
   }
 
-  @Test func limitsMeanUnknown() throws {
+  @Test func exceedingALimitGivesTheVerdictUnknown() throws {
     #expect(try check(LimitTests.sequential(2000), Limits(seconds: 0)) == .unknown(.time))
     #expect(try check(LimitTests.sequential(2000), Limits(bytes: 1)) == .unknown(.memory))
     #expect(try check(LimitTests.sequential(2000)) == .linearizable)
@@ -52,7 +52,7 @@ import Testing
   }
 
   @Test(arguments: [3, 12])
-  func longStoreHistories(processes: Int) throws {
+  func longValidStoreHistoriesAreFoundLinearizable(processes: Int) throws {
     for seed in seeds(2) {
       var random = SeededGenerator(seed)
       let count = 10_000
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func longKeyValueHistories() throws {
+  @Test func longValidKeyValueHistoriesAreFoundLinearizable() throws {
     for seed in seeds(2) {
       var random = SeededGenerator(seed)
       let history = RecordedHistory<TextSpecification<UniqueTexts>>(

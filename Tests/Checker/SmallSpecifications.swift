@@ -1,4 +1,4 @@
-// A register in Jepsen's words, and texts by key in those of the key-value logs.
+// A register in Jepsen's format, and texts by key in the format of the key-value logs.
 
 struct RegisterSpecification: Specification {
   enum Operation { case read, write(Int), compareAndSet(Int, Int) }
@@ -45,7 +45,7 @@ struct RegisterSpecification: Specification {
   static func line(process: Int, time: Int, _ text: String) -> String { "INFO  jepsen.util - \(process)\t\(text)" }
 }
 
-/// What clients put and append.
+/// The source of the texts that clients put and append.
 protocol TextSource {
   static func text(_ random: inout SeededGenerator, value: Int) -> String
 }

@@ -1,21 +1,21 @@
-// Plain specifications, written for nothing but being obviously right, and histories made from them.
+// Plain specifications, written only to be obviously correct, and histories generated from them.
 
-/// One copy of the data. An operation's answer is the text that a history would have.
+/// One copy of the data. An operation's response is the text that a history would have.
 protocol Specification {
   associatedtype Operation
 
   init()
 
-  /// Does it. `wanted` is the answer that was seen, for operations that may be answered in two ways; `notBefore` is the time
-  /// at which this can happen, nil when it can't at all in this state.
+  /// Applies the operation. `wanted` is the observed response, for operations that have two legal responses.
+  /// `notBefore` is the earliest time at which it can happen. Returns nil if it cannot happen in this state.
   mutating func apply(_ operation: Operation, start: Int, wanted: String?) -> (answer: String, notBefore: Int)?
 
   static func random(_ random: inout SeededGenerator, value: Int, of state: Self) -> Operation
-  /// The operation's own text in a history; nil when nobody asks for it.
+  /// The operation's text in a history, or nil if no client requests it.
   static func request(_ operation: Operation) -> String?
   static func line(process: Int, time: Int, _ text: String) -> String
   static func lost(_ operation: Operation) -> String
-  /// Operations that may come by themselves once this one was sent.
+  /// Operations that may happen spontaneously after this one was sent.
   static func followers(_ operation: Operation) -> [Operation]
   static var header: String { get }
   static var barrier: ((Int) -> String)? { get }
@@ -51,8 +51,8 @@ struct RecordedHistory<S: Specification> {
 
   private enum Fault { case none, lostWrite, doubleWrite, stale }
 
-  /// Lets `processes` clients work on one copy of the data, `count` operations in all. With `isFaulty` the copy cheats now
-  /// and then: writes that are answered but not done, or done twice, answers from an old state.
+  /// Runs `count` operations of `processes` clients on one copy of the data. With `isFaulty`, the copy sometimes
+  /// acknowledges a write without applying it, applies it twice, or responds from an old state.
   init(_ random: inout SeededGenerator, processes: Int, count: Int, isFaulty: Bool, lostPercent: Int = 15) {
     var state = S()
     var past: [S] = [state]
@@ -114,7 +114,7 @@ struct RecordedHistory<S: Specification> {
     _ random: inout SeededGenerator
   ) -> String {
     func apply(_ state: inout S) -> String {
-      // Every operation that clients ask for is answered somehow.
+      // Every operation that a client requests gets some response.
       state.apply(call.operation, start: call.start, wanted: nil)?.answer ?? ""
     }
     switch fault {
@@ -132,14 +132,14 @@ struct RecordedHistory<S: Specification> {
     return answer
   }
 
-  /// Half of what is in flight is given up, and all that was given up is over.
+  /// Abandons half of the operations in flight. No abandoned operation can take effect afterwards.
   private static func crash(
     _ workers: inout [Process], _ calls: inout [RecordedCall<S.Operation>], _ lines: inout [String], _ time: inout Int,
     _ random: inout SeededGenerator, _ barrier: (Int) -> String
   ) {
     for worker in workers.indices {
       guard let call = workers[worker].call else { continue }
-      // The others have a connection that lives: they are answered later, and no part of this.
+      // The other operations keep their connection. They get their response later, and the crash does not affect them.
       guard random.chance(50) else { continue }
       lines.append(S.line(process: worker, time: time, S.lost(calls[call].operation)))
       workers[worker] = Process()
@@ -156,7 +156,7 @@ struct RecordedHistory<S: Specification> {
 // MARK: Brute force
 
 extension RecordedHistory {
-  /// Tries every order, with no thought.
+  /// Tries every order, without pruning.
   var isLinearizable: Bool {
     Self.search(calls, [Bool](repeating: false, count: calls.count), S(), time: 0, latest: -1)
   }

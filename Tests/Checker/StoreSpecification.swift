@@ -38,7 +38,7 @@ struct StoreSpecification: Specification {
 
   private var pairs: Pairs { past[revision] ?? [:] }
 
-  // MARK: Doing
+  // MARK: Applying operations
 
   mutating func apply(_ operation: Operation, start: Int, wanted: String?) -> (answer: String, notBefore: Int)? {
     switch operation {
@@ -264,7 +264,7 @@ struct StoreSpecification: Specification {
   }
 
   private static func branch(_ random: inout SeededGenerator, _ value: Int) -> [Action] {
-    // Each key once: a store refuses more.
+    // Each key occurs once, because a store rejects duplicates.
     keyNames.prefix(random.below(3)).enumerated().map { index, key in
       switch random.below(3) {
       case 0: .put(key, "v\(value).\(index)", lease: random.chance(20) ? 1 : 0)

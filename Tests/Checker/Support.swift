@@ -1,4 +1,4 @@
-// What the tests of this folder share.
+// Helpers shared by the checker's tests.
 import NeedletailChecker
 @_exported import TestSupport
 

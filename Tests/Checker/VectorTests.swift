@@ -17,7 +17,7 @@ import Testing
   }
 
   @Test(.enabled(if: !jepsen.isEmpty, "no jepsen-etcd in \(Vectors.folders)"))
-  func jepsenVerdicts() throws {
+  func jepsenHistoriesGetTheirPublishedVerdicts() throws {
     let folder = (VectorTests.jepsen[0] as NSString).deletingLastPathComponent
     let table = try String(contentsOfFile: folder + "/verdicts.tsv", encoding: .utf8)
     var expected: [String: String] = [:]
@@ -36,7 +36,7 @@ import Testing
   }
 
   @Test(.enabled(if: !keyValue.isEmpty, "no porcupine-kv in \(Vectors.folders)"))
-  func keyValueVerdicts() throws {
+  func keyValueHistoriesGetTheirPublishedVerdicts() throws {
     for path in VectorTests.keyValue {
       try expect(path.hasSuffix("-ok.txt") ? "linearizable" : "not-linearizable", path)
     }

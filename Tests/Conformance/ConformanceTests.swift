@@ -4,14 +4,14 @@ import Testing
 
 @testable import NeedletailRaftScript
 
-/// Replays every script of etcd-raft's that is found, also ones nobody here has seen.
+/// Replays every etcd-raft script that is found, including scripts added later.
 @Suite struct ConformanceTests {
   static let scripts = ["interaction", "confchange", "quorum"].flatMap { kind in
     ["etcd-raft/\(kind)", kind].flatMap { Vectors.files($0, ".txt") }
   }
 
   @Test(.enabled(if: !scripts.isEmpty, "no scripts in \(Vectors.folders)"))
-  func replay() throws {
+  func etcdRaftScriptsReplayVerbatim() throws {
     var (commands, verbatim) = (0, 0)
     for path in Self.scripts {
       let replay = try ScriptReplay(file: path)

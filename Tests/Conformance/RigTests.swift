@@ -2,7 +2,7 @@ import Testing
 
 @testable import NeedletailRaftScript
 
-/// What the rig does where the published scripts do not go.
+/// The rig's behaviour in cases that the published scripts do not cover.
 @Suite struct RigTests {
   private func check(_ script: String) {
     let replay = ScriptReplay(text: script)
@@ -10,7 +10,8 @@ import Testing
     #expect(replay.score.verbatim == replay.score.commands && replay.score.commands > 0)
   }
 
-  /// An error of a command in the input is shown, and the next command runs; one of the first ends it.
+  /// An error of a command in the input is printed, and the next command runs. An error of the first command ends the
+  /// input.
   @Test func commandsAfterAnErrorRun() {
     check(
       """
@@ -37,7 +38,7 @@ import Testing
   }
 
   /// A subtest only divides a file.
-  @Test func subtestsDivide() {
+  @Test func subtestMarkersOnlyDivideAScript() {
     check(
       """
       subtest one
@@ -55,8 +56,8 @@ import Testing
       """)
   }
 
-  /// A script may campaign where the product, for the sake of leases, would not.
-  @Test func scriptsCampaignUnderLeases() {
+  /// A script may campaign where the product would not, because the product protects leader leases.
+  @Test func aScriptMayCampaignDuringALeaderLease() {
     check(
       """
       log-level none

@@ -31,7 +31,7 @@ struct LocalStoreTests {
     return replica
   }
 
-  @Test func getsAndRanges() throws {
+  @Test func localGetsAndRangesReadOneSnapshot() throws {
     let (replica, store) = (try servingReplica(), try open())
     try replica.put(["a", "b", "k"], "second")
     try store.read { snapshot in
@@ -75,7 +75,7 @@ struct LocalStoreTests {
     #expect(access(directory + "/member/db-shm", F_OK) != 0)
   }
 
-  @Test func stalenessIsBounded() throws {
+  @Test func readsFailBeyondTheStalenessLimit() throws {
     let replica = try servingReplica()
     let (strict, lenient, unlimited) = (try open(limit: .seconds(2)), try open(), try open(limit: nil))
     replica.serve(confirmedAt_ns: bootNanoseconds() - 2_000_000_001)
@@ -90,7 +90,7 @@ struct LocalStoreTests {
     }
   }
 
-  @Test func restartHidesTheRollback() throws {
+  @Test func aRestartedReplicaIsUnavailableUntilItServesAgain() throws {
     let (crashed, store) = (try servingReplica(), try open())
     try crashed.put(["k"], "not durable")
     crashed.database.close()
@@ -107,7 +107,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "again")
   }
 
-  @Test func availableDiffersAfterARestart() throws {
+  @Test func theAvailableWordChangesAfterARestart() throws {
     let (first, store) = (try servingReplica(), try open())
     let before = first.database.sharedStatus?.available
     first.database.close()

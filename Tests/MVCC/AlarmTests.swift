@@ -1,4 +1,4 @@
-// Alarms in the store: raised and taken back by commands, and what each refuses.
+// Commands raise and disarm the store's alarms. Each alarm rejects certain requests.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -50,7 +50,7 @@ extension Fixture {
   private let noSpace = Alarm(.noSpace, member: .max)
   private let corrupt = Alarm(.corrupt, member: 3)
 
-  @Test func raisingAndTakingBack() throws {
+  @Test func alarmsPersistUntilDisarmed() throws {
     let fixture = try Fixture()
     #expect(try fixture.alarms() == [])
     #expect(try fixture.lower(noSpace) == [])
@@ -65,7 +65,7 @@ extension Fixture {
     #expect(try fixture.lower(noSpace) == [noSpace])
     #expect(try fixture.lower(noSpace) == [])
     #expect(try fixture.alarms() == [Alarm(.noSpace, member: 0), corrupt])
-    // No revision passes.
+    // Alarms do not advance the revision.
     #expect(try fixture.range(RangeSpec(key: [1])).revision == 1)
   }
 
@@ -73,8 +73,9 @@ extension Fixture {
     #expect(throws: error, performing: body)
   }
 
-  /// Puts, also those of a branch that would not run, and leases need space; deleting, revoking and compacting give it.
-  @Test func noSpaceRefusesWhatNeedsSpace() throws {
+  /// Puts and lease grants need space, even puts in a branch that would not run. Deleting, revoking and compacting free
+  /// space.
+  @Test func theNoSpaceAlarmRejectsPutsAndLeaseGrants() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])
     _ = try fixture.grant(5, ttl: 10)
@@ -103,8 +104,9 @@ extension Fixture {
     #expect(!MVCCError.noSpace.isFatal && !MVCCError.corruptCluster.isFatal)
   }
 
-  /// Whatever goes through the log but alarms themselves; reads are served, as etcd's are. It weighs more than NOSPACE.
-  @Test func corruptRefusesEveryChange() throws {
+  /// CORRUPT rejects every logged command except alarm commands. Reads are served, as in etcd. CORRUPT takes precedence
+  /// over NOSPACE.
+  @Test func theCorruptAlarmRejectsEveryChange() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])
     _ = try fixture.grant(5, ttl: 10)
@@ -124,8 +126,8 @@ extension Fixture {
     #expect(try fixture.delete([1]).deleted == 1)
   }
 
-  /// One commit: commands behind the alarm are refused, those before it and behind its end are not.
-  @Test func alarmsCountWithinACommit() throws {
+  /// Within one commit, only the commands between raising and disarming the alarm are rejected.
+  @Test func anAlarmAppliesToLaterCommandsOfItsCommit() throws {
     let fixture = try Fixture()
     let put = Fixture.put([1], [1], 0, false, false, false)
     let answers = try fixture.commit([put, Fixture.raise(noSpace), put, Fixture.lower(noSpace), put])
@@ -136,7 +138,7 @@ extension Fixture {
     #expect(try fixture.get([1])?.version == 2)
   }
 
-  @Test func costsAreEtcdsEstimates() {
+  @Test func transactionQuotaCostsFollowEtcdsEstimates() {
     func cost(_ spec: TxnSpec) -> Int { Arena().transaction(spec).putCost }
     let small = OperationSpec.put(PutSpec(key: [1, 2], value: [3]))
     let large = OperationSpec.put(PutSpec(key: [1], value: Bytes(repeating: 0, count: 1000)))

@@ -1,14 +1,14 @@
-// Compaction: what it refuses, what it removes and what it must leave, and that removal may stop anywhere.
+// Compaction: the revisions that it rejects, the rows that it removes and keeps, and removal that may stop anywhere.
 import NeedletailBackend
 import NeedletailMVCC
 import Testing
 
 @Suite struct CompactionTests {
-  @Test func refusals() throws {
+  @Test func compactionRejectsFutureAndCompactedRevisions() throws {
     let fixture = try Fixture()
     for i in 0..<9 { _ = try fixture.put([1], [UInt8(i)]) }
     #expect(throws: MVCCError.futureRevision) { _ = try fixture.compact(11) }
-    // A store that was never compacted takes 0, once, and over a restart; transactions then know of it.
+    // A store that was never compacted accepts revision 0 once. That survives a restart, and transactions observe it.
     let before = TxnSpec(success: [.range(RangeSpec(key: [1], revision: -1))])
     #expect(throws: MVCCError.compacted) { _ = try fixture.compact(-1) }
     _ = try fixture.txn(before)
@@ -33,7 +33,7 @@ import Testing
     }
   }
 
-  @Test func rowsBelowGoAndThoseAtTheRevisionStay() throws {
+  @Test func compactionRemovesOnlyRowsBelowItsRevision() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i % 4)], [UInt8(i)]) }  // revisions 2…21
     _ = try fixture.compact(12)
@@ -47,8 +47,9 @@ import Testing
     }
   }
 
-  /// A key deleted at or below the compaction leaves the graveyard; one deleted again since stays, whatever rows go.
-  @Test func graveyardEntriesGoByTheirPresentRevision() throws {
+  /// A key deleted at or below the compaction leaves the graveyard. A key deleted again later stays, whichever rows are
+  /// removed.
+  @Test func graveyardEntriesAreRemovedByTheirLatestDeletion() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])  // 2
     _ = try fixture.delete([1])  // 3
@@ -69,8 +70,8 @@ import Testing
     #expect(try fixture.range(RangeSpec(key: [0], end: [0], revision: 8)).kvs.map(\.key) == [[3]])
   }
 
-  /// The part of a removal that a crash undoes is done again; nothing is done twice that must not be.
-  @Test(arguments: seeds(3)) func removalGoesOnAfterAnInterruption(seed: UInt64) throws {
+  /// The part of a removal that a crash undoes is repeated, and repeating it is harmless.
+  @Test(arguments: seeds(3)) func removalResumesAfterARestart(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     // One transaction that deletes much at the very revision of the compaction.
@@ -91,9 +92,9 @@ import Testing
     #expect(try fixture.range(RangeSpec(key: [0], end: [0])).count == 170)
   }
 
-  /// Everything deleted, and compacted at that very revision: what is left is a line for each deletion.
+  /// All keys are deleted, and the store is compacted at that revision. One log row per deletion remains.
   @Test(arguments: [10, 100, 600, 3_000, 40_000])
-  func theRoomOfWhatWasDeletedComesBack(valueSize: Int) throws {
+  func compactionFreesTheSpaceOfDeletedValues(valueSize: Int) throws {
     let fixture = try Fixture()
     let count = min(10_000, (16 << 20) / valueSize)
     let value = Bytes(repeating: 7, count: valueSize)
@@ -112,9 +113,9 @@ import Testing
     #expect(fixture.database.sizes.liveBytes < 50_000)
   }
 
-  /// A store of the first release has removed what lies below its compacted revision, and says that it is done; the rows
-  /// at that revision have all that they replaced.
-  @Test func rowsOfTheFirstReleaseGiveUpWhatTheyReplaced() throws {
+  /// A store of the first release has removed the rows below its compacted revision, and records that it is done. The
+  /// rows at that revision still hold the values that they replaced.
+  @Test func removalFreesReplacedValuesInAStoreOfTheFirstRelease() throws {
     let fixture = try Fixture()
     for i in 0..<100 { _ = try fixture.put([UInt8(i)], Bytes(repeating: 7, count: 20_000)) }
     let revision = try fixture.delete([0], [0]).revision
@@ -127,14 +128,14 @@ import Testing
     #expect(fixture.database.sizes.liveBytes < 50_000)
     #expect(try fixture.entries(fixture.store.log) == 100 && fixture.entries(fixture.store.graveyard) == 0)
     #expect(try fixture.hash() == hash)
-    // Looked at again in each life, changed no more.
+    // Each open examines the rows again, but changes nothing more.
     try fixture.reopen()
     let batches = fixture.database.statistics.batches
     while try fixture.removeCompacted(rows: 7) {}
     #expect(fixture.database.statistics.batches == batches)
   }
 
-  /// A reader that was pinned before the removal reads what it could read.
+  /// A reader that was pinned before the removal can still read its history.
   @Test func pinnedReadersKeepTheirHistory() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put([7], [UInt8(i)]) }

@@ -19,7 +19,7 @@ import Testing
     }
   }
 
-  @Test func refusedRequestsSayWhatEtcdSays() throws {
+  @Test func rejectedRequestsReturnEtcdsCodeAndMessage() throws {
     let fixture = try Fixture()
     let key = Bytes("k".utf8)
     expectError(3, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [])) }
@@ -44,20 +44,20 @@ import Testing
     #expect(try fixture.range(RangeSpec(key: key)).revision == 1)
   }
 
-  @Test func compactedRevisionsAreRefused() throws {
+  @Test func readsOfCompactedRevisionsAreRejected() throws {
     let fixture = try Fixture()
     for i in 0..<9 { _ = try fixture.put([1], [UInt8(i)]) }
     try fixture.database.write { $0.setWord(StoreWord.compactedRevision, 5) }
     expectError(11, "etcdserver: mvcc: required revision has been compacted") {
       _ = try fixture.range(RangeSpec(key: [1], revision: 4))
     }
-    // The compacted revision itself is readable, and later writes cut their links there.
+    // The compacted revision itself is readable, and later writes truncate their links there.
     #expect(try fixture.get([1], revision: 5)?.value == [3])
     for i in 9..<30 { _ = try fixture.put([1], [UInt8(i)]) }
     for revision in Int64(5)...31 { #expect(try fixture.get([1], revision: revision)?.mod == revision) }
   }
 
-  @Test func longKeysAreLookedForAndNotFound() throws {
+  @Test func readsAndDeletesAcceptKeysOverTheLengthLimit() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])
     let long = Bytes(repeating: 0, count: fixture.store.keyLimit + 100)
@@ -72,7 +72,7 @@ import Testing
     #expect(try fixture.delete(long, long + [1]).deleted == 0)
   }
 
-  @Test func storesOfAnotherIdentityAreRefused() throws {
+  @Test func openRejectsAnotherIdentityOrFormat() throws {
     let fixture = try Fixture()
     #expect(throws: MVCCError.self) {
       _ = try Store.open(fixture.database, identity: StoreIdentity(clusterID: 1, memberID: 2))
@@ -83,7 +83,7 @@ import Testing
     }
   }
 
-  @Test func answersOverTheBoundAreRefused() throws {
+  @Test func responsesOverTheSizeLimitAreRejected() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
@@ -104,9 +104,9 @@ import Testing
     }
   }
 
-  /// What sorting holds is bounded for all of a store's ranges together, and given back; with a limit little is held, however
-  /// much there is to look at.
-  @Test func sortingIsBounded() throws {
+  /// All ranges of a store share one sort budget, and return their share. A sort with a limit holds little memory,
+  /// however many keys it scans.
+  @Test func sortingStaysWithinItsMemoryBudget() throws {
     let fixture = try Fixture()
     for i in 0..<3_000 { _ = try fixture.put(Bytes("key\(i)".utf8), [UInt8(i % 7)]) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, sortLimit: 100_000)
@@ -131,8 +131,8 @@ import Testing
     #expect(store.sortBudget.heldBytes == 0)
   }
 
-  /// Bytes that no writer makes come out as errors, whatever they are.
-  @Test(arguments: seeds(3)) func damagedRecordsAreErrors(seed: UInt64) throws {
+  /// Any bytes that no writer produces result in errors.
+  @Test(arguments: seeds(3)) func corruptRecordsGiveDataLossErrors(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     for i in 0..<40 { _ = try fixture.put(Bytes("k\(i % 4)".utf8), Bytes(repeating: 5, count: i)) }
@@ -141,7 +141,7 @@ import Testing
     for _ in 0..<3000 {
       let tree = [fixture.store.current, fixture.store.graveyard, fixture.store.log].randomElement(using: &generator)
       let target = try #require(tree)
-      // Damage one entry inside a batch, look at everything, and put it back.
+      // Corrupts one entry inside a batch, reads everything, and restores the entry.
       let (name, original) = try fixture.database.write { batch -> (Bytes, Bytes) in
         var cursor = try batch.cursor(target)
         var found = try cursor.first()

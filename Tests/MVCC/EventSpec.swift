@@ -1,4 +1,4 @@
-// Windows of changes: asked for, decoded, and as the naive store has them.
+// Windows of changes: their requests, their decoding, and the naive store's version of them.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -96,7 +96,7 @@ extension Fixture {
     return try WatchedEvent.all(Bytes(out.bytes))
   }
 
-  /// What the writer captured since the last call.
+  /// The changes that the writer captured since the last call.
   func capturedChanges(after: UInt64, through: UInt64, withPrevious: Bool) throws -> [WatchedEvent] {
     let taken = writer.capture?.take(after: after, through: through)
     let block = try #require(taken)
@@ -113,7 +113,7 @@ extension NaiveStore {
     if Int64(spec.after) >= revision { return [] }
     if Int64(spec.after) + 1 < compacted { throw .compacted }
     return changes.filter { $0.main > Int64(spec.after) && spec.wants($0.key) }.map { change in
-      // The previous pair is what a read at the revision before would find.
+      // The previous key-value pair is the result of a read at the preceding revision.
       let isReadable = change.main - 1 >= compacted
       let previous = spec.withPrevious && isReadable ? version(change.key, at: change.main - 1) : nil
       guard let kv = change.kv else {

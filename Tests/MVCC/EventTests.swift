@@ -1,4 +1,4 @@
-// Windows of changes: the corners that random commands seldom meet.
+// Windows of changes: the edge cases that random commands seldom reach.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -13,8 +13,8 @@ import Testing
     WindowSpec(after: after, key: [0], end: [0], withPrevious: true)
   }
 
-  /// The pair before a change is the one before its revision, whatever the revision did to the key before.
-  @Test func whatARevisionMadeIsNoPreviousPair() throws {
+  /// An event's previous key-value pair is the one before its revision, even if the revision changed the key earlier.
+  @Test func anEventsPreviousValuePredatesItsRevision() throws {
     let fixture = try Fixture()
     _ = try fixture.put(Bytes("a".utf8), Bytes("old".utf8))
     let delete = TxnSpec(success: [.delete(DeleteSpec(key: Bytes("a".utf8)))])
@@ -24,7 +24,7 @@ import Testing
     #expect(read.map { $0.previous?.value } == [Bytes("old".utf8), nil, Bytes("old".utf8)])
     #expect(read.map(\.isDelete) == [false, false, true])
     #expect(try fixture.capturedChanges(after: 2, through: 3, withPrevious: true) == read)
-    // A key that did not exist before has no previous pair, though the revision made one.
+    // A key that did not exist before has no previous key-value pair, although the revision created one.
     let deleteC = TxnSpec(success: [.delete(DeleteSpec(key: Bytes("c".utf8)))])
     _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [put("c", "1")])), .txn(deleteC)]))
     let gone = try fixture.allChanges(all(3))
@@ -45,7 +45,7 @@ import Testing
     #expect(try fixture.changesInParts(all(2), of: 3, rowsMax: 1) == events)
   }
 
-  /// What was there before is found without looking through all that the revision has changed: with so many keys that would take
+  /// The previous value is found without scanning all changes of the revision. With so many keys, a scan would take
   /// minutes.
   @Test func aRevisionMayChangeVeryManyKeysTwice() throws {
     let fixture = try Fixture()
@@ -60,8 +60,8 @@ import Testing
     #expect(events.last { $0.previous != nil }?.previous?.value == Bytes("old".utf8))
   }
 
-  /// A window's bounds are no reason to cut a revision, nor to stand still.
-  @Test func windowsEndBetweenRevisions() throws {
+  /// A window's limits never split a revision, and never prevent progress.
+  @Test func eventWindowsNeverSplitARevision() throws {
     let fixture = try Fixture()
     _ = try fixture.txn(TxnSpec(success: (0..<50).map { put("k\($0)", "v") }))
     _ = try fixture.put([1], [1])
@@ -73,12 +73,13 @@ import Testing
     #expect(events.count == 50 && reached == 2)
     spec.after = reached
     #expect(try fixture.changes(spec).events.count == 1 && fixture.changes(spec).reached == 3)
-    // Nothing wanted is no reason to end early.
+    // A window that matches no key does not end early.
     let nothing = WindowSpec(after: 1, key: [9], end: [])
     #expect(try fixture.changes(nothing).reached == 3)
   }
 
-  /// A revision that is too large is left to those who read it in parts, and nothing before or behind it is.
+  /// A window stops at an oversized revision, which must be read in parts. The revisions before and after it are read
+  /// normally.
   @Test func aLargeRevisionEndsTheWindow() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])
@@ -93,12 +94,12 @@ import Testing
     #expect(try fixture.changesInParts(spec, of: 3, rowsMax: 7) == whole && whole.count == 50)
     spec.after = 3
     #expect(try fixture.changes(spec).reached == 4)
-    // It is no larger than what is wanted of it.
+    // Only the matching changes count toward a revision's size.
     spec = WindowSpec(after: 1, key: Bytes("k1".utf8), end: [], window: spec.window)
     #expect(try fixture.changes(spec).events.count == 1 && fixture.changes(spec).reached == 4)
   }
 
-  @Test func compactedWindowsAreRefused() throws {
+  @Test func eventWindowsBelowTheCompactionAreRejected() throws {
     let fixture = try Fixture()
     for i in 0..<6 { _ = try fixture.put([97], [UInt8(i)]) }
     _ = try fixture.compact(5)
@@ -110,7 +111,7 @@ import Testing
     #expect(try fixture.allChanges(all(4)) == events)
   }
 
-  /// What the compacted revision has replaced goes; what it has made itself is the value of an event, and stays.
+  /// The values that the compacted revision replaced are removed. The values that it wrote belong to events, and stay.
   @Test func removalLeavesTheEventsOfTheCompactedRevision() throws {
     let fixture = try Fixture()
     for key in ["a", "b", "c"] {
@@ -152,8 +153,8 @@ import Testing
     #expect(try fixture.changesInParts(all(1), of: 2, rowsMax: 1) == events)
   }
 
-  /// A capture beyond its bound keeps nothing, and the next one is whole again.
-  @Test func anOverflownCaptureIsNoBlock() throws {
+  /// A capture that exceeds its limit keeps nothing, and the next capture is complete again.
+  @Test func anOverflowedCaptureReturnsNoEventBlock() throws {
     let fixture = try Fixture()
     fixture.writer.capture?.free()
     fixture.writer.capture = EventCapture(bytesMax: 100)

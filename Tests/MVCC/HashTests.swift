@@ -1,5 +1,5 @@
-// Hashes: what they cover, what they must not depend on, and what they refuse. The model test compares them with a naive
-// one.
+// Hashes: the data that they cover, the state that they must not depend on, and their errors. The model test compares
+// them with a naive hash.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -28,7 +28,7 @@ extension Fixture {
     }
   }
 
-  @Test func refusals() throws {
+  @Test func hashKVRejectsUnavailableRevisionsAndCanBeCancelled() throws {
     let fixture = try Fixture()
     try fill(fixture)
     _ = try fixture.compact(20)
@@ -40,7 +40,7 @@ extension Fixture {
     defer { fixture.reader.unpin() }
     let found = try #require(try fixture.store.hashKV(view, revision: 33))
     #expect(found.revision == 33 && found.compactedRevision == 20 && found.currentRevision > 60)
-    // A hash that nobody waits for any more ends.
+    // A cancelled hash stops.
     for i in 0..<5000 { _ = try fixture.put([9], [UInt8(truncatingIfNeeded: i)]) }
     let later = try fixture.database.makeReader()
     defer { later.free() }
@@ -49,7 +49,7 @@ extension Fixture {
     #expect(try fixture.store.hashKV(newer, revision: 0, goesOn: { false }) == nil)
   }
 
-  /// The same commands, compacted to the same revision: equal wherever removal stands, before and after a restart.
+  /// Stores with the same commands and compaction have equal hashes, at any progress of removal and across a restart.
   @Test func hashesDoNotDependOnThePaceOfRemoval() throws {
     let (slow, fast) = (try Fixture(), try Fixture())
     for fixture in [slow, fast] { try fill(fixture) }
@@ -66,7 +66,7 @@ extension Fixture {
       try fast.reopen()
       for revision in revision...61 { #expect(try slow.hash(revision) == fast.hash(revision), "at \(revision)") }
     }
-    // A key deleted before the compaction and put after it: its grave is there still, or not.
+    // A key is deleted before the compaction and put after it. Only one store still has its graveyard entry.
     for fixture in [slow, fast] { _ = try fixture.compact(try fixture.delete([2]).revision) }
     while try fast.removeCompacted(rows: 3) {}
     #expect(try slow.entries(slow.store.graveyard) > fast.entries(fast.store.graveyard))
@@ -76,8 +76,8 @@ extension Fixture {
     #expect(try slow.hash() == fast.hash() && slow.hash() != uncompacted)
   }
 
-  /// Each field of a pair, each step of history, and nothing else.
-  @Test func hashesCoverWhatCanBeRead() throws {
+  /// The hash covers each field of a key-value pair and each step of history, and nothing else.
+  @Test func differentKeyHistoriesHaveDifferentHashes() throws {
     func hash(_ change: (Fixture) throws -> Void) throws -> UInt32 {
       let fixture = try Fixture()
       _ = try fixture.grant(5, ttl: 10)

@@ -79,7 +79,7 @@ import Testing
   }
 
   /// Everything, every revision, and the words: the same after closing and opening.
-  @Test(arguments: seeds(3)) func restartChangesNothing(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aRestartPreservesEveryRevision(seed: UInt64) throws {
     let fixture = try Fixture()
     var generator = SeededGenerator(seed)
     for _ in 0..<600 {

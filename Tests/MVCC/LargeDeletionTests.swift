@@ -1,11 +1,11 @@
-// Deletions of more than a batch has in memory.
+// Deletions that exceed a batch's memory budget.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
 import Testing
 
 @Suite struct LargeDeletionTests {
-  /// Edits the store as one commit does; true where the batch has no more in memory at the end than it may.
+  /// Edits the store as one commit does. Returns true if the batch ends within its memory budget.
   private func commit(_ fixture: Fixture, _ edit: (WriteBatch, inout OutBuffer) throws -> Void) throws -> Bool {
     var out = OutBuffer()
     defer { out.free() }
@@ -18,8 +18,8 @@ import Testing
     }
   }
 
-  /// Whatever goes, it goes to the file by and by.
-  @Test(arguments: [false, true]) func memoryHasABound(byLease: Bool) throws {
+  /// A range deletion and a lease revocation both spill to the file as they proceed.
+  @Test(arguments: [false, true]) func aLargeDeletionStaysWithinTheBatchMemoryBudget(byLease: Bool) throws {
     let fixture = try Fixture(inParts: true)
     let writer = fixture.writer
     _ = try commit(fixture) { (batch, out) in

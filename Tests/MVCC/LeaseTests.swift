@@ -1,4 +1,4 @@
-// Leases in the store: which keys belong to which, and what a revocation takes with it.
+// Leases in the store: the keys attached to each, and the keys that a revocation deletes.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -7,7 +7,7 @@ import Testing
 extension Fixture {
   typealias LeaseCommand = (StoreWriter, WriteBatch, inout OutBuffer) throws(MVCCError) -> Void
 
-  /// The revision in the answer's header.
+  /// Returns the revision in the response's header.
   func grant(_ id: Int64, ttl: Int64) throws -> Int64 {
     let fields = try decodeWire(try commit([Fixture.grant(id, ttl)])[0].get())
     guard fields.count == 3, case .bytes(let header) = fields[0].1, case .varint(let found) = fields[1].1,
@@ -56,7 +56,7 @@ extension Fixture {
 }
 
 @Suite struct LeaseTests {
-  @Test func refusals() throws {
+  @Test func invalidLeaseRequestsReturnEtcdsErrors() throws {
     let fixture = try Fixture()
     #expect(try fixture.grant(7, ttl: 9_000_000_000) == 1)
     #expect(throws: MVCCError.leaseExists) { _ = try fixture.grant(7, ttl: 5) }
@@ -71,7 +71,7 @@ extension Fixture {
     #expect(try fixture.leases() == [7: LeaseRecord(ttl: 9_000_000_000)])
   }
 
-  @Test func keysFollowTheirLastPut() throws {
+  @Test func aKeyBelongsToTheLeaseOfItsLastPut() throws {
     let fixture = try Fixture()
     _ = try fixture.grant(1, ttl: 5)
     _ = try fixture.grant(-2, ttl: 5)
@@ -91,7 +91,8 @@ extension Fixture {
     #expect(try fixture.get([1])?.value == [3])
   }
 
-  /// Keys for which a page has no room beside the lease's id; attached and detached by the rules of one version or another.
+  /// Some keys do not fit in a page together with the lease's ID. They are attached and detached under each version of
+  /// the rules.
   @Test(arguments: [CommandRules.version1, .version2], [CommandRules.version1, .version2])
   func revocationDeletesInOneRevisionInKeyOrder(attaching: CommandRules, detaching: CommandRules) throws {
     let fixture = try Fixture()
@@ -136,7 +137,7 @@ extension Fixture {
     #expect(deleted == sorted)
   }
 
-  @Test func checkpointsKeepWhatIsLeft() throws {
+  @Test func leaseCheckpointsPersistTheRemainingTTL() throws {
     let fixture = try Fixture()
     _ = try fixture.grant(3, ttl: 50)
     try fixture.checkpoint(3, remaining: 20)

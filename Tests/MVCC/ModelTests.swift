@@ -1,4 +1,4 @@
-// Random commands and ranges with every option, against the naive store; answers compared field by field.
+// Runs random commands and ranges with every option, and compares each response field with the naive store's.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -34,7 +34,7 @@ import Testing
       case 0, 1: return []
       case 2: return [0]
       case 3:
-        // The prefix's successor, as clients ask for prefixes.
+        // The prefix's successor, which clients use to request a prefix.
         var end = Bytes(key.prefix(Int.random(in: 1...max(1, key.count), using: &generator)))
         while let last = end.last, last == 255 { end.removeLast() }
         if let last = end.last { end[end.count - 1] = last + 1 } else { end = [0] }
@@ -162,7 +162,7 @@ import Testing
     #expect(try fixture.alarms() == naive.alarms.sorted())
   }
 
-  /// What watchers get: windows of the past cut anywhere, and what the writer captured since `captured`.
+  /// Compares the events for watchers: past windows with random limits, and the writer's capture since `captured`.
   private func compareChanges(
     _ workload: inout Workload, _ fixture: Fixture, _ naive: NaiveStore, captured: inout UInt64, _ seed: UInt64
   ) throws {
@@ -243,7 +243,7 @@ import Testing
         done += 1
       }
       try compareChanges(&workload, fixture, naive, captured: &captured, seed)
-      // In the second half until one succeeds: no run does without.
+      // In the second half, compactions repeat until one succeeds, so that every run has one.
       if workload.chance(200) || (naive.compacted == 0 && done > operations / 2) {
         let revision = Int64.random(in: (naive.compacted - 1)...(naive.revision + 1), using: &workload.generator)
         let got = try outcome { try fixture.compact(revision) }
@@ -257,12 +257,12 @@ import Testing
         let (got, want) = (try outcome { try fixture.hash(revision) }, try outcome { try naive.hash(revision) })
         try #require(got == want, "seed \(seed), after \(done): hash at \(revision)")
       }
-      // Removal goes on between the commands, at times not at all before the next compaction.
+      // Removal continues between the commands. Sometimes it does not run before the next compaction.
       if workload.chance(5) {
         _ = try fixture.removeCompacted(rows: Int.random(in: 1...60, using: &workload.generator))
       }
       if workload.chance(2000) {
-        // What the writer has captured goes with it: a lease's revocation may have been the last change.
+        // Reopening discards the writer's capture, and a lease revocation may have been the last change.
         try compareChanges(&workload, fixture, naive, captured: &captured, seed)
         try fixture.reopen()
       }
@@ -281,12 +281,12 @@ import Testing
       let want = try outcome { try naive.range(spec) }
       if got != want { try #require(Bool(false), "seed \(seed), at the end: \(spec): \(got) instead of \(want)") }
     }
-    // A workload whose transactions were all refused, or none, would show little.
+    // A workload would prove little if all or none of its transactions were rejected.
     #expect(succeeded * 4 > refused && refused * 50 > succeeded, "\(succeeded) transactions, \(refused) refused")
   }
 
   @Test(arguments: [3, 40, 400], seeds(3))
-  func answersEqualTheNaiveStores(keyCount: Int, seed: UInt64) throws {
+  func responsesMatchTheNaiveStore(keyCount: Int, seed: UInt64) throws {
     try run(seed: seed, keyCount: keyCount, operations: setting("NEEDLETAIL_OPS") ?? 8_000)
   }
 }

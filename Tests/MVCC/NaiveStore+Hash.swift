@@ -8,7 +8,7 @@ extension NaiveStore {
     if needsSpace, alarms.contains(where: { $0.kind == .noSpace }) { throw .noSpace }
   }
 
-  /// nil: refused as a read of that revision is.
+  /// Throws the error that a read of that revision would throw.
   func hash(_ asked: Int64) throws(MVCCError) -> UInt32 {
     let at = asked <= 0 ? revision : asked
     if at < compacted { throw .compacted }

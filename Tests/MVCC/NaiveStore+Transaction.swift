@@ -118,7 +118,7 @@ extension NaiveStore {
     }
   }
 
-  // MARK: What only the store can tell
+  // MARK: Checks that depend on the store's contents
 
   private func checkPuts(_ spec: TxnSpec, _ path: inout ArraySlice<Bool>) throws(MVCCError) {
     for operation in path.removeFirst() ? spec.success : spec.failure {

@@ -8,10 +8,10 @@ struct NaiveStore {
   private var history: [Bytes: [(revision: Int64, kv: KeyValue?)]] = [:]
   private var sortedKeys: [Bytes] = []
   private(set) var revision: Int64 = 1
-  /// The revision before the change that is under way.
+  /// The revision before the change in progress.
   private var begun: Int64?
   private(set) var compacted: Int64 = 0
-  /// Whether a compaction to 0 was made, which is taken once, before any other.
+  /// Whether the store was compacted to 0, which is accepted once and only as the first compaction.
   private(set) var wasCompactedToZero = false
   var alarms: Set<Alarm> = []
 
@@ -24,7 +24,7 @@ struct NaiveStore {
   }
   /// All changes, oldest first.
   private(set) var changes: [Change] = []
-  /// Which keys belong to a lease, the pairs themselves tell.
+  /// The key-value pairs themselves record which lease they belong to.
   private(set) var leases: [Int64: LeaseRecord] = [:]
 
   private static func isLess(_ a: Bytes, _ b: Bytes) -> Bool { a.lexicographicallyPrecedes(b) }
@@ -65,7 +65,7 @@ struct NaiveStore {
   mutating func put(_ spec: PutSpec, keyLimit: Int) throws(MVCCError) -> WriteAnswer {
     try NaiveStore.validate(spec, keyLimit)
     try checkAlarms(needsSpace: true)
-    // Alone, a put's lease is looked for before its key; in a transaction after.
+    // A standalone put checks its lease before its key. In a transaction, the order is reversed.
     if spec.lease != 0 && leases[spec.lease] == nil { throw .leaseNotFound }
     try check(spec)
     beginTransaction()
@@ -93,7 +93,7 @@ struct NaiveStore {
     if spec.lease != 0 && leases[spec.lease] == nil { throw .leaseNotFound }
   }
 
-  // MARK: Changes: all between begin and end share one revision, which passes only if there is one
+  // MARK: Changes: all between begin and end share one revision, which advances only if there is a change
 
   mutating func beginTransaction() { begun = revision }
 
@@ -153,8 +153,8 @@ struct NaiveStore {
     return self.revision
   }
 
-  /// What no question can be about any more, so that long runs stay quick: below the compacted revision only each key's
-  /// last change counts.
+  /// Drops versions that no read can reach, so that long runs stay fast. Below the compacted revision, only each key's
+  /// last change matters.
   private mutating func forget() {
     for (key, versions) in history {
       let first = versions.firstIndex { $0.revision >= compacted } ?? versions.count
@@ -227,7 +227,7 @@ struct NaiveStore {
       }
       kvs = places.map { kvs[$0] }
     }
-    // Cut.
+    // Truncate.
     if r.limit > 0, kvs.count > Int(r.limit) {
       kvs = Array(kvs.prefix(Int(r.limit)))
       answer.more = true

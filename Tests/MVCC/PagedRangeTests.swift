@@ -1,4 +1,4 @@
-// Paged ranges: their counts at past revisions, what those cost, and when a range gives way to a stream.
+// Paged ranges: their counts at past revisions, the cost of those counts, and the fallback to a stream.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -24,7 +24,7 @@ import Testing
   }
 
   /// Lists of different revisions and ends are interleaved with each other and with writes. A range without a limit is the oracle.
-  @Test(arguments: seeds(3)) func everyPageHasTheCountOfItsRest(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func everyPageReportsTheCountOfRemainingKeys(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     func change() throws -> Int64 {
@@ -54,7 +54,7 @@ import Testing
     }
   }
 
-  /// The budget of records tells a recount from a subtraction.
+  /// The scan limit distinguishes a recount from a subtraction.
   @Test func laterPagesDoNotCountAgain() throws {
     let fixture = try Fixture()
     var revision: Int64 = 0
@@ -82,7 +82,7 @@ import Testing
   }
 
   /// The first values are large and the rest tiny, so only a projection finds this range too large.
-  @Test func aRangeThatLooksTooLargeGivesWayEarly() throws {
+  @Test func aRangeProjectedTooLargeFallsBackToAStreamEarly() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(key(i), Bytes(repeating: 1, count: i < 5 ? 1_000 : 1)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, inlineLimit: 64 << 10)

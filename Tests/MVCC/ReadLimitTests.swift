@@ -1,5 +1,5 @@
-// How much one request may look at: reads go on in slices that give what one go gives, and what is applied is refused before it
-// changes anything, by every member alike.
+// Limits on the records that one request may scan. A read continues in slices, with the same result as a single pass.
+// An applied command is rejected before it changes anything, identically on every member.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -62,8 +62,8 @@ import Testing
     return Bytes(out.bytes)
   }
 
-  /// Whatever is asked for, at any revision, and however little is looked at in a step.
-  @Test(arguments: seeds(3)) func slicesGiveWhatOneGoGives(seed: UInt64) throws {
+  /// The results agree for any query, at any revision, and for any step size.
+  @Test(arguments: seeds(3)) func aStreamedRangeMatchesTheInlineRange(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     try fill(fixture, &generator)
@@ -83,7 +83,7 @@ import Testing
     }
   }
 
-  /// The fields in the order of their numbers: in pieces the pairs come first.
+  /// Decodes the fields in any order, because a response in pieces has its key-value pairs first.
   private func decode(_ bytes: Bytes) throws -> RangeAnswer {
     let answer = try bytes.withUnsafeBytes { try RangeResponse($0) }
     var found = RangeAnswer(revision: answer.header.revision)
@@ -96,8 +96,8 @@ import Testing
     return found
   }
 
-  /// Little is said, and much looked at: not where others wait.
-  @Test func readsThatLookAtMuchAreNotDoneAtOnce() throws {
+  /// These reads return little but scan much, so they must not run on a thread where other requests wait.
+  @Test func readsOverTheScanLimitAreNotServedInline() throws {
     let fixture = try Fixture()
     for i in 0..<450 { _ = try fixture.put(Bytes("k\(i)".utf8), [1]) }
     for i in 0..<150 { _ = try fixture.delete(Bytes("k\(i)".utf8)) }
@@ -134,14 +134,14 @@ import Testing
     withExtendedLifetime(transaction) {}
   }
 
-  // MARK: What is applied
+  // MARK: Applied commands
 
   private static let put = OperationSpec.put(PutSpec(key: [1], value: [1]))
 
-  /// 111 keys and no answer.
+  /// Scans 111 keys and returns none.
   private static let part = RangeSpec(key: Bytes("key1".utf8), end: Bytes("key2".utf8), minMod: 1_000)
 
-  /// Each looks at more than 200 keys, or answers with more than 5,000 bytes.
+  /// Each scans more than 200 keys, or responds with more than 5,000 bytes.
   private static let large: [(TxnSpec, MVCCError)] = [
     (TxnSpec(compares: [CompareSpec(key: [0], end: [0], relation: 1)], success: [put]), .scanLimitExceeded(limit: 200)),
     (TxnSpec(success: [put, .range(RangeSpec(key: [0], end: [0], minMod: 1_000))]), .scanLimitExceeded(limit: 200)),
@@ -158,7 +158,7 @@ import Testing
     (TxnSpec(success: [put, .delete(DeleteSpec(key: [0], end: [0], prevKV: true))]), .deletedTooLarge(limit: 5_000)),
   ]
 
-  /// Refused before anything is changed; entries of older rules are applied as they were.
+  /// The transaction is rejected before any change. Entries logged under older rules are applied as they were then.
   @Test(arguments: [CommandRules.version2, .version3])
   func transactionsThatReadTooMuchChangeNothing(rules: CommandRules) throws {
     let fixture = try Fixture()
@@ -190,8 +190,8 @@ import Testing
     withExtendedLifetime(arena) {}
   }
 
-  /// Compaction removes deletions in its own time on each member: what a transaction may look at does not depend on that.
-  @Test func refusalsDoNotDependOnWhatIsRemovedYet() throws {
+  /// Each member removes compacted deletions at its own pace, so a transaction's scan limit must not depend on that.
+  @Test func scanLimitErrorsDoNotDependOnCompactionProgress() throws {
     let members = [try Fixture(), try Fixture()]
     for member in members {
       for i in 0..<60 { _ = try member.put(Bytes("key\(i)".utf8), [1]) }

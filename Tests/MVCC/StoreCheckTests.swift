@@ -1,4 +1,4 @@
-// Values that no server writes, with right checksums around them.
+// Values that no server writes, in pages with valid checksums.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -12,8 +12,8 @@ import Testing
     return nil
   }
 
-  /// Found when the store is opened: what counts up from them would trap.
-  @Test func wordsThatNoServerReachesAreRefused() throws {
+  /// Opening the store detects these values, because incrementing them would trap.
+  @Test func openRejectsImpossibleRevisionsAndIndexes() throws {
     let changes: [([Int: UInt64], String)] = [
       ([StoreWord.revision: .max], "revision 18446744073709551615"), ([StoreWord.revision: 0], "revision 0"),
       ([StoreWord.revision: UInt64(Int64.max)], "revision 9223372036854775807"),
@@ -50,7 +50,7 @@ import Testing
     return [0, 0x10] + varint(create) + [0x18] + varint(mod) + [0x20] + varint(version)
   }
 
-  @Test func entriesThatNoServerWritesAreFound() throws {
+  @Test func theStoreCheckDetectsImpossibleEntries() throws {
     let name: Bytes = [0, 0, 0, 0, 0, 0, 0, 5]
     let row: Bytes = [1, 1, 0, 0, 0, 9]
     let cases: [(KeyPath<Store, TreeID>, Bytes, Bytes)] = [
@@ -76,8 +76,8 @@ import Testing
 
   private struct Discarded: Error {}
 
-  /// Whatever an entry holds, reading, hashing, changing and compacting end with an answer or an error.
-  @Test(arguments: seeds(2)) func damagedEntriesNeverTrap(seed: UInt64) throws {
+  /// For any contents of an entry, reading, hashing, changing and compacting return a result or an error.
+  @Test(arguments: seeds(2)) func corruptEntriesNeverTrap(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     for id in Int64(1)...3 { _ = try fixture.grant(id, ttl: 100) }
@@ -118,7 +118,7 @@ import Testing
     }
   }
 
-  /// What is read may be wrong: telling that is the pages' checksums' work.
+  /// A read may return wrong data. Detecting that is the job of the page checksums.
   private func attempt(_ body: () throws -> Void) throws {
     do { try body() } catch is MVCCError {} catch is WireError {} catch is Discarded {}
   }
@@ -177,8 +177,8 @@ import Testing
     }
   }
 
-  /// Commands that meet them fail; they don't trap.
-  @Test func commandsOnSuchEntriesAreErrors() throws {
+  /// Commands that encounter impossible entries fail instead of trapping.
+  @Test func commandsOnImpossibleEntriesReportCorruption() throws {
     let fixture = try Fixture()
     try set(fixture, fixture.store.current, [7], StoreCheckTests.pair(2, 2, .max))
     #expect(corruption { _ = try fixture.put([7], [1]) } != nil)

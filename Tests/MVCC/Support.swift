@@ -1,5 +1,5 @@
-// What the tests of this folder share: a store in a directory of its own, seeded randomness, and a decoder of answers
-// that is independent of the code under test.
+// Helpers shared by the MVCC tests: a store in its own directory, seeded randomness, and a response decoder that is
+// independent of the code under test.
 import Foundation
 import NeedletailBackend
 import NeedletailBytes
@@ -61,7 +61,7 @@ final class Fixture {
     database.close()
   }
 
-  /// One commit of several commands, each answered or refused on its own, as the apply thread does it.
+  /// Commits several commands together, as the apply thread does. Each succeeds or fails on its own.
   func commit(_ commands: [(StoreWriter, WriteBatch, inout OutBuffer) throws(MVCCError) -> Void]) throws
     -> [Result<Bytes, MVCCError>]
   {
@@ -86,7 +86,7 @@ final class Fixture {
     }
   }
 
-  /// The revision in the answer's header.
+  /// Returns the revision in the response's header.
   func compact(_ revision: Int64) throws -> Int64 {
     let answer = try commit([Fixture.compact(revision)])[0].get()
     let fields = try decodeWire(answer)
@@ -100,7 +100,7 @@ final class Fixture {
     { (writer, batch, out) throws(MVCCError) in try writer.compact(batch, to: revision, term: 7, into: &out) }
   }
 
-  /// A part of what compactions left to remove; false when there is nothing.
+  /// Removes some compacted rows. Returns false if none are left.
   func removeCompacted(rows: Int) throws -> Bool {
     try database.write { batch in try writer.removeCompacted(batch, rowsMax: rows) } != nil
   }
@@ -261,7 +261,7 @@ struct Header: Equatable {
   var revision: Int64 = 0
   var term: UInt64 = 0
 
-  /// A part of a transaction's answer has the revision alone.
+  /// The header of a response inside a transaction has only the revision.
   init(_ bytes: Bytes, isPart: Bool = false) throws {
     for (number, field) in try decodeWire(bytes) {
       switch (number, field) {

@@ -1,4 +1,4 @@
-// Transactions as tests write them down, the bytes they own while one runs, and a decoder of their answers.
+// Transactions as tests describe them, the bytes that they own while they run, and a decoder of their responses.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -55,7 +55,7 @@ enum OperationSpec {
   case none
 }
 
-/// Keeps copies of bytes where they are until it goes.
+/// Keeps copies of bytes at stable addresses until it is released.
 final class Arena {
   private var blocks: [UnsafeMutableRawBufferPointer] = []
 
@@ -125,7 +125,7 @@ struct TxnResult: Equatable {
 
   init() {}
 
-  /// A nested answer's header is there, and empty.
+  /// A nested response has an empty header.
   init(_ bytes: Bytes, isPart: Bool = false) throws {
     var headers = 0
     for (number, field) in try decodeWire(bytes) {
@@ -162,7 +162,8 @@ enum OperationResult: Equatable {
 }
 
 extension Fixture {
-  /// As the server does it: judged first; what only reads runs on a snapshot, the rest in a batch.
+  /// Runs the transaction as the server does. It is validated first. A read-only one runs on a snapshot, and any other
+  /// in a batch.
   func txn(_ spec: TxnSpec, operationsMax: Int = 128) throws -> TxnResult {
     let arena = Arena()
     let transaction = arena.transaction(spec)
@@ -170,7 +171,7 @@ extension Fixture {
     #expect(transaction.isReadOnly == spec.isReadOnly)
     defer { withExtendedLifetime(arena) {} }
     guard transaction.isReadOnly else {
-      // Readers hold all that sorting may take: what is applied must not notice.
+      // Readers hold the whole sort budget. That must not affect an applied command.
       #expect(store.sortBudget.take(store.sortBudget.bytesMax))
       defer { store.sortBudget.giveBack(store.sortBudget.bytesMax) }
       return try TxnResult(try commit([Fixture.txn(transaction)])[0].get())

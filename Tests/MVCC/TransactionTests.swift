@@ -1,4 +1,4 @@
-// What transactions promise, one rule at a time, and how they are refused.
+// The guarantees of transactions, one rule at a time, and their errors.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
@@ -37,7 +37,7 @@ import Testing
     guard case .delete(let nothing) = result.responses[3] else { throw WireError() }
     #expect(nothing.deleted == 0 && nothing.revision == 2, "the revision has begun")
     for key in ["a", "b", "c"] { #expect(try fixture.get(Bytes(key.utf8))?.mod == 2) }
-    // A delete that finds nothing before any change tells the revision as it was, and nothing passes.
+    // A delete that finds nothing before any change reports the old revision, and the revision does not advance.
     let idle = try fixture.txn(TxnSpec(success: [delete("x"), get("a")]))
     #expect(idle.revision == 2 && idle.responses.first == .delete(WriteAnswer(revision: 2)))
   }
@@ -51,7 +51,7 @@ import Testing
     _ = try fixture.put([97], [2])
     #expect(try fixture.get([97])?.version == 1)
     #expect(try fixture.get([97], revision: 2) == nil)
-    // A delete without an end goes with any put.
+    // A delete with an unbounded end conflicts with no put.
     let result = try fixture.txn(
       TxnSpec(success: [put("b"), .delete(DeleteSpec(key: [97], end: [0], prevKV: true))]))
     guard case .delete(let deleted) = result.responses[1] else { throw WireError() }
@@ -68,7 +68,7 @@ import Testing
     #expect(try fixture.get(Bytes("unseen".utf8)) != nil)
   }
 
-  @Test func refusalsComeBeforeAnyChange() throws {
+  @Test func aRejectedTransactionChangesNothing() throws {
     let fixture = try Fixture()
     _ = try fixture.put([107], [1])
     let empty = "etcdserver: key is not provided"
@@ -107,7 +107,7 @@ import Testing
     #expect(try fixture.range(RangeSpec(key: [0], end: [0])).revision == 2)
   }
 
-  @Test func theBudgetOfOperationsIsShared() throws {
+  @Test func nestedTransactionsShareTheOperationLimit() throws {
     let fixture = try Fixture()
     let text = "etcdserver: too many operations in txn request"
     func puts(_ count: Int) -> [OperationSpec] { (0..<count).map { put("k\($0)") } }
@@ -120,9 +120,9 @@ import Testing
     expect(TxnSpec(success: [.txn(TxnSpec(success: puts(128)))]), .tooManyOperations, 3, text, in: fixture)
   }
 
-  /// Both branches of a nested transaction may put a key; what a later operation shall keep of a key that is gone by
-  /// then is empty.
-  @Test func branchesExcludeEachOther() throws {
+  /// Both branches of a nested transaction may put the same key. A put that keeps the value of a key deleted earlier in
+  /// the transaction stores an empty value.
+  @Test func bothBranchesMayPutTheSameKey() throws {
     let fixture = try Fixture()
     #expect(try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [put("a")], failure: [put("a")]))])).revision == 2)
     _ = try fixture.put([97], [9])
@@ -134,7 +134,7 @@ import Testing
   }
 
   /// By the rules up to version 2.
-  @Test func anAnswerOverTheBoundIsAnErrorAndTheChangesStand() throws {
+  @Test func underVersion2AnOversizedResponseFailsButKeepsTheChanges() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
@@ -156,8 +156,8 @@ import Testing
     #expect(try fixture.get(Bytes("k".utf8))?.mod == 22 && fixture.get(Bytes("l".utf8))?.mod == 22)
   }
 
-  /// Nor does the store depend on what sorting takes: all of the transaction is done, as one revision.
-  @Test func aSortOverItsBudgetIsAnErrorAndTheChangesStand() throws {
+  /// The store's state does not depend on the sort budget either: the whole transaction is applied, as one revision.
+  @Test func underVersion2AnOversizedSortFailsButKeepsTheChanges() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(Bytes("key\(i)".utf8), [1]) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, sortLimit: 1_000)

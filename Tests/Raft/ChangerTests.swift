@@ -9,8 +9,8 @@ import Testing
     }
   }
 
-  /// Whatever is asked, what comes of it is a lawful membership, or a refusal.
-  @Test(arguments: seeds(200)) func randomChangesKeepTheRules(seed: UInt64) throws {
+  /// Any requested change gives a valid membership or is rejected.
+  @Test(arguments: seeds(200)) func randomChangesKeepTheMembershipValid(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     var tracker = Tracker(inflightMessagesMax: 4, inflightBytesMax: 0)
     tracker.adopt(try Changer(tracker, lastIndex: 1).simple([SingleChange(.addVoter, 1)]))
@@ -51,7 +51,7 @@ import Testing
   }
 
   /// One step through a joint membership ends where single steps end.
-  @Test(arguments: seeds(200)) func jointEndsWhereSingleStepsEnd(seed: UInt64) throws {
+  @Test(arguments: seeds(200)) func aJointChangeGivesTheSameMembershipAsSingleChanges(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     var start = Tracker(inflightMessagesMax: 4, inflightBytesMax: 0)
     for id in 1...NodeID(1 + random.below(3)) {
@@ -74,7 +74,7 @@ import Testing
     #expect(joint.config == single.config, "\(changes) from \(start.config)")
   }
 
-  @Test func contradictoryMembershipsAreRefused() {
+  @Test func contradictoryMembershipsAreRejected() {
     let tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     for state in [
       ConfigState(voters: [1, 1]), ConfigState(voters: [1], learners: [1]), ConfigState(learners: [1]),
@@ -87,7 +87,7 @@ import Testing
     }
   }
 
-  @Test func changesSurviveTheirEncoding() throws {
+  @Test func configChangesRoundTripThroughTheirEncoding() throws {
     for seed in seeds(300) {
       var random = SeededGenerator(seed)
       let isV1 = random.chance(30)
@@ -108,7 +108,7 @@ import Testing
   }
 
   /// Any bytes at all: a change, or a typed error.
-  @Test func anyBytesAreReadOrRefused() {
+  @Test func randomBytesDecodeAsAConfigChangeOrAreRejected() {
     var random = SeededGenerator(7)
     for _ in 0..<20_000 {
       let data = (0..<random.below(24)).map { _ in UInt8(random.chance(60) ? random.below(32) : random.below(256)) }

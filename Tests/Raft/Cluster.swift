@@ -2,7 +2,7 @@ import Foundation
 
 @testable import NeedletailRaft
 
-/// Why a run failed; the rules of Raft, as far as they can be seen from outside.
+/// The reason why a run failed: a broken Raft invariant that is observable from outside.
 struct Violation: Error, CustomStringConvertible {
   var description: String
   init(_ description: String) { self.description = description }
@@ -47,7 +47,7 @@ final class Cluster {
     var raft: Raft?
     var appendWork: [Message] = []
     var applyWork: [Message] = []
-    /// What the state machine has applied; as durable as the log, and saved together with its index.
+    /// The state machine's applied state. It is as durable as the log, and saved together with its index.
     var applied = Snapshot()
     /// Stored last where a crash may lose the commit index.
     var stableHardState = HardState()
@@ -64,7 +64,7 @@ final class Cluster {
   var random: SeededGenerator
   var members: [Member] = []
   var network: [Message] = []
-  /// Links that carry nothing: from, to.
+  /// Partitioned links: from, to.
   var cut: Set<[NodeID]> = []
   var oracle = Oracle()
   var proposals = 0
@@ -75,7 +75,7 @@ final class Cluster {
 
   init(seed: UInt64) throws {
     self.seed = seed
-    // A seed that a failure named must go on meaning the same cluster.
+    // A seed from a failure report must keep producing the same cluster.
     var random = SeededGenerator(seed &* 0x2545_f491_4f6c_dd1d &+ 0x9e37_79b9)
     shape = Shape(&random)
     self.random = random
@@ -118,7 +118,7 @@ final class Cluster {
 
   var up: [Member] { members.filter(\.isUp) }
 
-  // MARK: Life
+  // MARK: Start and crash
 
   func start(_ member: Member) throws {
     member.options.applied = member.applied.index
@@ -128,7 +128,8 @@ final class Cluster {
     note("start \(member.id)")
   }
 
-  /// What was not handed to storage is gone, and a commit index that was stored alone may be.
+  /// A crash loses everything that was not handed to storage. It may also lose a commit index that was stored on its
+  /// own.
   func crash(_ member: Member) {
     note("crash \(member.id)")
     member.raft = nil
@@ -218,7 +219,7 @@ final class Cluster {
     for response in work.responses { try post(response, from: member) }
   }
 
-  /// What a member says to itself arrives at once; everything else goes through the network.
+  /// A member's messages to itself arrive at once. All others go through the network.
   func post(_ message: Message, from member: Member) throws {
     if message.to == member.id {
       note("deliver \(message)")
@@ -234,13 +235,13 @@ final class Cluster {
   func deliver(_ message: Message) throws {
     guard message.to >= 1, message.to <= NodeID(members.count) else { return }
     let receiver = member(message.to)
-    // Whoever sends a snapshot knows whether it arrived, though not what became of it.
+    // The sender of a snapshot learns whether it arrived, but not whether it was applied.
     if message.type == .snapshot { member(message.from).raft?.reportSnapshot(message.to, isSent: receiver.isUp) }
     guard receiver.isUp else { return }
     note("deliver \(message)")
     do throws(RaftError) { try receiver.raft?.step(message) } catch {
       switch error {
-      // Handed on to here, perhaps twice: who proposed knows nothing of it.
+      // The proposal was forwarded here, perhaps twice. The proposer is not notified.
       case .proposalDropped: break
       // Removed meanwhile.
       case .unknownPeer: break
@@ -252,7 +253,7 @@ final class Cluster {
     if receiver.raft?.isRestoring == true { try overtake(receiver) }
   }
 
-  /// A snapshot has what waits to be applied, and its changes of membership are in force already.
+  /// A snapshot covers the entries that wait to be applied, and their membership changes are already in force.
   private func overtake(_ member: Member) throws {
     let overtaken = member.applyWork
     member.applyWork = []
@@ -270,7 +271,7 @@ final class Cluster {
     case 630..<710: try processAppend(member)
     case 710..<770: try processApply(member)
     case 770..<900:
-      // Clocks go alike, nearly: leases are promised no more than that.
+      // Clocks run at nearly the same rate, which is all that leases may assume.
       for member in up where random.chance(95) { member.raft?.tick() }
     case 900..<950: propose(member)
     case 950..<975: startRead(member)
@@ -294,7 +295,7 @@ final class Cluster {
     try deliver(message)
   }
 
-  /// Senders may hear of it.
+  /// The sender may be notified of the loss.
   private func lost(_ message: Message) throws {
     let sender = member(message.from)
     if message.type == .snapshot {
@@ -362,7 +363,7 @@ final class Cluster {
     try heal()
   }
 
-  /// With everyone up and the network whole, there is a leader soon, and it commits what is proposed.
+  /// With all members up and no partition, a leader must soon be elected and commit a proposal.
   func heal() throws {
     cut = []
     for member in members where !member.isUp { try start(member) }
@@ -381,7 +382,7 @@ final class Cluster {
         for message in batch { try deliver(message) }
       }
       try oracle.checkLeaders(members)
-      // A leader that was removed leads on until its program stops it.
+      // A removed leader keeps leading until its application stops it.
       for member in up where member.raft?.role == .leader && member.raft?.progress.contains(member.id) == false {
         crash(member)
       }
@@ -401,8 +402,9 @@ final class Cluster {
     throw Violation("no progress after healing: " + members.map(Self.summary).joined(separator: "; "))
   }
 
-  /// The one case where nothing helps: of two voters the leader removed itself, committed that and applied it, and the
-  /// other doesn't know yet. It needs a vote that the removed one, whose log is longer, won't give. docs/internals/raft.md warns.
+  /// The one unrecoverable case: the leader of two voters has removed itself, and has committed and applied that, but
+  /// the other voter does not know yet. That voter needs a vote that the removed one denies, because its log is longer.
+  /// docs/internals/raft.md warns of this.
   private var isStuckByRemoval: Bool {
     members.contains { removed in
       removed.raft?.config.voters.contains(removed.id) == false

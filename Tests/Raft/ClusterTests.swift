@@ -4,7 +4,7 @@ import Testing
 
 /// Random clusters under a bad network, with crashes and membership changes.
 @Suite struct ClusterTests {
-  @Test func randomClusters() throws {
+  @Test func randomClustersKeepRaftsInvariants() throws {
     var (applied, reads, leaderless) = (0, 0, 0)
     let all = seeds(400)
     for seed in all {
@@ -25,7 +25,7 @@ import Testing
     print("clusters: \(all.count) seeds, \(applied) entries applied, \(reads) reads")
   }
 
-  @Test func sameSeedSameRun() throws {
+  @Test func theSameSeedAppliesTheSameEntries() throws {
     for seed in seeds(10).prefix(10) {
       let runs = try (0..<2).map { _ in
         let cluster = try Cluster(seed: seed)

@@ -3,7 +3,7 @@ import Testing
 @testable import NeedletailRaft
 
 @Suite struct ElectionTests {
-  @Test func timeoutsAreBetweenOneAndTwo() throws {
+  @Test func randomizedTimeoutsAreBetweenOneAndTwoElectionTimeouts() throws {
     var seen: Set<Int> = []
     for id in NodeID(1)...40 {
       var (raft, _) = try makeRaft(1) { $0.electionSeed = id }
@@ -16,7 +16,7 @@ import Testing
     #expect(seen.count == 10)
   }
 
-  @Test func silenceStartsACampaign() throws {
+  @Test func anElectionTimeoutStartsACampaign() throws {
     var (raft, storage) = try makeRaft()
     for _ in 0..<20 where raft.role == .follower { raft.tick() }
     #expect(raft.role == .candidate && raft.term == 1 && raft.vote == 1)
@@ -25,7 +25,7 @@ import Testing
     #expect(storage.hardState == HardState(term: 1, vote: 1))
   }
 
-  /// Only a vote that was granted, and a leader of now, put off a campaign.
+  /// Only a granted vote or a message from the current leader resets the election timer.
   @Test func deniedVotesAndStaleAppendsDoNotPutOffACampaign() throws {
     var (raft, _) = try makeRaft(terms: [1, 2], term: 2)
     raft.setRandomizedElectionTicks(10)
@@ -40,14 +40,14 @@ import Testing
     #expect(raft.electionElapsed == 0)
   }
 
-  @Test func oneVoteATerm() throws {
+  @Test func aMemberVotesForOneCandidatePerTerm() throws {
     var (raft, storage) = try makeRaft()
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))
     try raft.step(Message(.vote, to: 1, from: 3, term: 5))
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))
     let answers = try settle(&raft, storage).messages
     #expect(answers.map(\.reject) == [false, true, false])
-    // The next term is another matter, also for one who lost.
+    // In the next term, the member may vote for a candidate that it denied.
     try raft.step(Message(.vote, to: 1, from: 3, term: 6))
     #expect(try settle(&raft, storage).messages.map(\.reject) == [false])
     #expect(storage.hardState == HardState(term: 6, vote: 3))
@@ -64,7 +64,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.reject) == [true])
   }
 
-  /// With asynchronous writes nothing that rests on a write leaves before it.
+  /// With asynchronous writes, no message is sent before the write that it depends on.
   @Test func votesWaitForTheDisk() throws {
     var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))
@@ -93,8 +93,8 @@ import Testing
     #expect(raft.role == .candidate && raft.term == 4)
   }
 
-  /// Whoever hears a leader grants no votes, but for a transfer.
-  @Test func aFreshLeaderIsProtected() throws {
+  /// A member that hears from a leader grants no votes, except for a leader transfer.
+  @Test func aFollowerOfALiveLeaderIgnoresVoteRequestsExceptTransfers() throws {
     var (raft, storage) = try makeRaft { $0.checkQuorum = true }
     try raft.step(Message(.heartbeat, to: 1, from: 2, term: 1))
     try raft.step(Message(.vote, to: 1, from: 3, term: 2))
@@ -125,7 +125,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.reject) == [false])
   }
 
-  @Test func nobodyCampaignsWithMembersToApply() throws {
+  @Test func anUnappliedConfigChangePreventsACampaign() throws {
     var (raft, _) = try makeRaft { $0.applyingSizeMax = 1 }
     let change = ConfigChange(changes: [SingleChange(.addVoter, 4)]).entry
     let entry = Entry(term: 1, index: 1, kind: change.kind, data: change.data)
@@ -134,7 +134,7 @@ import Testing
     #expect(raft.role == .follower)
   }
 
-  @Test func badOptionsAreRefused() {
+  @Test func invalidOptionsAreRejected() {
     func refused(_ configure: (inout RaftOptions) -> Void) -> Bool {
       var options = RaftOptions(id: 1, storage: MemoryStorage())
       configure(&options)
@@ -153,7 +153,7 @@ import Testing
     #expect(!refused { _ in })
   }
 
-  @Test func badStatesAreRefused() throws {
+  @Test func inconsistentStoredStateIsRejected() throws {
     let storage = MemoryStorage()
     storage.set(HardState(term: 1, commit: 5))
     #expect(throws: RaftError.self) { try Raft(RaftOptions(id: 1, storage: storage)) }

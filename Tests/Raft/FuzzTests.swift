@@ -2,9 +2,10 @@ import Testing
 
 @testable import NeedletailRaft
 
-/// Messages that no correct member sends, between ones that it might: never a trap, and no more memory than limits allow.
+/// Messages that no correct member sends, mixed with valid ones. Raft never traps, and its memory stays within the
+/// limits.
 @Suite struct FuzzTests {
-  @Test func hostileMessages() throws {
+  @Test func invalidMessagesNeverTrapOrExceedLimits() throws {
     var outcomes: [String: Int] = [:]
     for seed in seeds(300) {
       do { try attack(seed: seed, forges: false, &outcomes) } catch {
@@ -12,14 +13,14 @@ import Testing
         return
       }
     }
-    // The attack must have reached what it aims at.
+    // The run must have reached each of these outcomes.
     for name in ["taken", "malformed", "local", "stranger", "leader", "candidate", "follower"] {
       #expect(outcomes[name, default: 0] > 0, "\(name)")
     }
   }
 
-  /// A program that answers for its storage what isn't so loses its log, but doesn't trap here.
-  @Test func forgedStorageAnswers() {
+  /// An application that forges storage responses loses its log, but Raft does not trap.
+  @Test func forgedStorageResponsesNeverTrap() {
     var outcomes: [String: Int] = [:]
     for seed in seeds(300) { try? attack(seed: seed, forges: true, &outcomes) }
     #expect(outcomes["taken", default: 0] > 0 && outcomes["malformed", default: 0] > 0)
@@ -63,7 +64,7 @@ import Testing
     }
   }
 
-  /// Storage as it should be; answers come back at times.
+  /// Acts as correct storage, and delivers its responses at random times.
   private func work(_ raft: inout Raft, _ storage: MemoryStorage, _ random: inout SeededGenerator) throws {
     guard raft.hasReady else { return }
     let ready = try raft.ready()
@@ -74,7 +75,7 @@ import Testing
     }
     func apply(_ raft: inout Raft, _ entries: [Entry]) {
       for entry in entries {
-        // Entries of a hostile leader may hold anything; their refusal is how they are applied.
+        // Entries of a hostile leader may hold anything. Applying an invalid one means rejecting it.
         guard let change = try? ConfigChange.decode(entry) else { continue }
         _ = try? raft.apply(change)
       }

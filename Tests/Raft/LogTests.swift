@@ -13,7 +13,7 @@ import Testing
     return log
   }
 
-  @Test func readsAcrossStorageAndMemory() throws {
+  @Test func slicesSpanStableAndUnstableEntries() throws {
     for stable in 0...6 {
       let log = try makeLog([1, 1, 2, 2, 3, 3], stable: stable)
       #expect(log.lastIndex == 6 && log.firstIndex == 1)
@@ -26,8 +26,8 @@ import Testing
     }
   }
 
-  /// The prefix that fits, and one entry at least, wherever entries lie.
-  @Test func sizesAreKept() throws {
+  /// A slice is the prefix that fits, with at least one entry, wherever the entries are stored.
+  @Test func slicesRespectTheSizeLimitButHoldAtLeastOneEntry() throws {
     let size = Entry(term: 1, index: 1, data: [0]).encodedSize
     for stable in 0...6 {
       let log = try makeLog([1, 1, 1, 1, 1, 1], stable: stable)
@@ -38,7 +38,7 @@ import Testing
     }
   }
 
-  @Test func compactedAndMissingTermsAreTold() throws {
+  @Test func compactedAndUnavailableIndexesGiveDistinctErrors() throws {
     let log = try makeLog([1, 1, 2, 2, 3], stable: 4, compacted: 2)
     #expect(throws: StorageError.compacted) { try log.term(at: 1) }
     #expect(try log.term(at: 2) == 1)
@@ -51,7 +51,7 @@ import Testing
 
   /// Against the definition, for every pair of short logs: the hint is where the logs may still agree, and never before
   /// where they do.
-  @Test func conflictHintsAreSafe() throws {
+  @Test func conflictHintsNeverPrecedeTheCommonPrefix() throws {
     let terms: [[UInt64]] = [[1, 1, 1], [1, 2, 2], [1, 3, 3, 3], [1, 1, 2, 4], [2, 2, 2], [1, 1, 2, 2, 5, 5]]
     for ours in terms {
       for theirs in terms {
@@ -67,7 +67,7 @@ import Testing
     }
   }
 
-  /// Halving finds what looking at one after another does, also in compacted logs and beyond the end.
+  /// The binary search agrees with a linear one, also in compacted logs and beyond the end.
   @Test func conflictHintsAreThoseOfALinearSearch() throws {
     var random = SeededGenerator(3)
     for _ in 0..<2000 {
@@ -130,7 +130,7 @@ import Testing
         if writes.isEmpty { continue }
         let write = writes.removeFirst()
         try storage.append(write.entries)
-        // What `Raft` believes: writes of its own term only.
+        // `Raft` trusts only writes of its current term.
         if write.term == term { log.stable(to: write.last) }
       }
       #expect(log.lastIndex == UInt64(model.count))
@@ -149,7 +149,7 @@ import Testing
     #expect(!log.isUpToDate(EntryID(term: 1, index: 9)))
   }
 
-  @Test func onlyTheOwnTermCommitsByCounting() throws {
+  @Test func onlyEntriesOfTheCurrentTermCommitByCounting() throws {
     var log = try makeLog([1, 2, 2], stable: 3)
     let earlier = log.commitIfCurrent(3, term: 3)
     #expect(!earlier && log.committed == 0)

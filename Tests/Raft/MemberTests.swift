@@ -3,7 +3,7 @@ import Testing
 @testable import NeedletailRaft
 
 @Suite struct MemberTests {
-  @Test func oneChangeAtATime() throws {
+  @Test func onlyOneConfigChangeMayBePending() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.propose(ConfigChange(changes: [SingleChange(.addVoter, 4)]))
@@ -27,7 +27,7 @@ import Testing
     }
   }
 
-  @Test func malformedChangesAreRefused() throws {
+  @Test func malformedConfigChangesAreRejected() throws {
     var (raft, storage) = try makeRaft(voters: [1])
     try elect(&raft, storage, votes: [])
     let last = raft.lastIndex
@@ -36,7 +36,7 @@ import Testing
     #expect(raft.lastIndex == last)
   }
 
-  @Test func learnersDoNotCount() throws {
+  @Test func learnersDoNotCountTowardTheQuorum() throws {
     var (raft, storage) = try makeRaft(voters: [1, 2], learners: [3, 4, 5])
     try elect(&raft, storage, votes: [2])
     try raft.propose([1])
@@ -74,8 +74,8 @@ import Testing
     #expect(learner.isPromotable == !hasOtherLog)
   }
 
-  /// Joint: both halves must have it. Then the joint membership is left by itself.
-  @Test func jointMembershipsNeedBothHalvesAndEnd() throws {
+  /// A joint configuration commits only with both quorums. The leader then leaves it automatically.
+  @Test func aJointConfigurationNeedsBothQuorumsAndIsLeftAutomatically() throws {
     var (raft, storage) = try makeRaft(voters: [1])
     try elect(&raft, storage, votes: [])
     try raft.propose(ConfigChange(changes: [SingleChange(.addVoter, 2), SingleChange(.addVoter, 3)]))
@@ -88,7 +88,7 @@ import Testing
     #expect("\(raft.config)" == "voters=(1 2 3)" && raft.committed == joint + 1)
   }
 
-  /// A removed leader leads on, but its own log counts for nothing.
+  /// A removed leader keeps leading, but its own log does not count toward the quorum.
   @Test func aRemovedLeaderDoesNotCountItself() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
@@ -106,7 +106,7 @@ import Testing
     #expect(raft.committed == raft.lastIndex)
   }
 
-  @Test func aRemovedLeaderStepsDownIfAsked() throws {
+  @Test func aRemovedLeaderStepsDownIfConfiguredTo() throws {
     var (raft, storage) = try makeRaft { $0.stepDownOnRemoval = true }
     try elect(&raft, storage)
     try raft.propose(ConfigChange(changes: [SingleChange(.remove, 1)]))
@@ -116,7 +116,7 @@ import Testing
     #expect(raft.role == .follower && !raft.isPromotable)
   }
 
-  @Test func transfersWaitForTheLog() throws {
+  @Test func aLeaderTransferWaitsForTheTargetToCatchUp() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.propose([1])
@@ -126,10 +126,10 @@ import Testing
     #expect(throws: RaftError.proposalDropped) { try raft.propose([1]) }
     try raft.step(Message(.appendResponse, to: 1, from: 2, term: 1, index: raft.lastIndex))
     #expect(try settle(&raft, storage).messages.contains { $0.type == .timeoutNow && $0.to == 2 })
-    // Nobody took over: back to work after an election timeout.
+    // The transfer did not complete, so the leader accepts proposals again after an election timeout.
     for _ in 0..<10 { raft.tick() }
     try raft.propose([1])
-    // The other side campaigns at once, without asking first.
+    // The target campaigns at once, without a pre-vote.
     var (other, disk) = try makeRaft(2, terms: [1]) { $0.preVote = true }
     try other.step(Message(.timeoutNow, to: 2, from: 1, term: 1))
     #expect(other.role == .candidate && other.term == 2)

@@ -1,12 +1,12 @@
 @testable import NeedletailRaft
 
-/// What is known of all members together, and what must therefore never be seen.
+/// The global state of all members, and the invariants that it must keep.
 struct Oracle {
   private var leaders: [UInt64: NodeID] = [:]
   private var votes: [[UInt64]: NodeID] = [:]
-  /// By term and index: what an entry holds is decided by these.
+  /// Entries by term and index, which together determine an entry's contents.
   private var entries: [[UInt64]: Entry] = [:]
-  /// What was applied, by index.
+  /// The applied entries, by index.
   private(set) var applied: [UInt64: Entry] = [:]
   private var hashes: [UInt64: [UInt8]] = [:]
   private var memberships: [UInt64: ConfigState] = [:]
@@ -31,7 +31,7 @@ struct Oracle {
 
   // MARK: Elections
 
-  /// One leader a term, and it has everything that was committed; commits stand on a quorum of disks.
+  /// Each term has at most one leader, which has every committed entry. A committed entry is durable on a quorum.
   mutating func checkLeaders(_ members: [Cluster.Member]) throws {
     for member in members {
       guard let raft = member.raft else { continue }
@@ -46,7 +46,7 @@ struct Oracle {
         if leaders[raft.term] != member.id {
           throw Violation("term \(raft.term) has leaders \(leaders[raft.term] ?? 0) and \(member.id)")
         }
-        // What commits may at once be applied and change the membership: the one before counts as well.
+        // A committed entry may be applied at once and change the membership, so the previous membership counts too.
         if raft.committed > committedMax, !hasQuorum(raft, configs[member.id] ?? raft.config, members) {
           if !hasQuorum(raft, raft.config, members) {
             throw Violation("\(member.id) commits \(raft.committed), which no quorum of \(raft.config) has on disk")
@@ -86,7 +86,7 @@ struct Oracle {
     }
   }
 
-  /// Answers leave when what they rest on is durable, and a member has one vote a term.
+  /// A response is sent only after the state that it depends on is durable. A member votes once per term.
   mutating func checkDurable(_ message: Message, of member: Cluster.Member, _ members: [Cluster.Member]) throws {
     if message.reject { return }
     let storage = member.storage
@@ -105,7 +105,7 @@ struct Oracle {
       throw Violation("\(member.id) acknowledges \(message.index), stored up to \(storage.lastIndex)")
     }
     if message.type == .appendResponse, message.index > 0, message.to <= NodeID(members.count) {
-      // What is acknowledged is the leader's own entry.
+      // The acknowledged entry must be the leader's own.
       guard let leader = members[Int(message.to) - 1].raft, leader.role == .leader, leader.term == message.term,
         let theirs = leader.termOfEntry(at: message.index), let ours = try? storage.term(at: message.index)
       else { return }
@@ -121,7 +121,7 @@ struct Oracle {
     guard let raft = member.raft else { return }
     for entry in ready.entries { try know(entry, of: member.id) }
     if raft.role == .leader, ready.entries.contains(where: \.isConfigChange) {
-      // Those that are committed may be on their way to being applied; one more may follow only when they are.
+      // Committed changes may still wait to be applied. Another change may follow only after they are applied.
       let pending = ready.entries.filter { $0.isConfigChange && $0.index > raft.applied && $0.term == raft.term }
       if pending.count > 1 { throw Violation("\(member.id) takes \(pending) at once") }
     }

@@ -49,7 +49,7 @@ import Testing
   }
 
   /// A joint decision is that of both halves.
-  @Test func jointIsBoth() {
+  @Test func aJointQuorumNeedsBothMajorities() {
     var random = SeededGenerator(2)
     for _ in 0..<5_000 {
       let half = { (random: inout SeededGenerator) in
@@ -74,7 +74,7 @@ import Testing
     }
   }
 
-  @Test func setsAreSorted() {
+  @Test func memberSetsAreSortedAndUnique() {
     var set = MemberSet([3, 1, 2, 3, 1])
     #expect(set.ids == [1, 2, 3])
     set.remove(2)

@@ -42,8 +42,9 @@ import Testing
     }
   }
 
-  /// All reads between two batches share a round; an answer confirms what had arrived when its message left.
-  @Test func readsShareRounds() throws {
+  /// All reads between two batches share a round. A response confirms the reads that had arrived when its request was
+  /// sent.
+  @Test func batchedReadsShareAHeartbeatRound() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     for i in 0..<100 { try raft.readIndex([UInt8(i)]) }
@@ -52,7 +53,7 @@ import Testing
     try raft.readIndex([200])
     let second = try settle(&raft, storage).messages
     #expect(second.map(\.type) == [.heartbeat, .heartbeat])
-    // The first round's answers say nothing of a read that came after it left.
+    // The first round's responses do not confirm a read that arrived after that round was sent.
     try answer(&raft, first[0])
     #expect(try settle(&raft, storage).reads.map(\.context) == (0..<100).map { [UInt8($0)] })
     try answer(&raft, first[0])
@@ -62,7 +63,7 @@ import Testing
     #expect(try settle(&raft, storage).reads.map(\.context) == [[200]])
   }
 
-  /// What a leader sends first when it is asked by a member that was so many terms behind it.
+  /// The first message that a leader sends after a ReadIndex request from a member whose term is `behind` terms older.
   private func firstWord(voters: [NodeID], askedBy asker: NodeID, behind: UInt64 = 0) throws -> MessageType? {
     var (raft, storage) = try makeRaft(voters: voters, learners: [9], terms: [1, 1]) { $0.minimizesReadRounds = true }
     try elect(&raft, storage)
@@ -72,7 +73,7 @@ import Testing
     return try settle(&raft, storage).messages.first?.type
   }
 
-  @Test func anAskerConfirmsItsOwnReads() throws {
+  @Test func aVotersReadIndexRequestCountsTowardItsQuorum() throws {
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 2) == .readIndexResponse)
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 9) == .heartbeat, "a learner has no say")
     #expect(try firstWord(voters: [1, 2, 3, 4], askedBy: 2) == .heartbeat)
@@ -97,7 +98,7 @@ import Testing
   }
 
   /// Appends that leave while reads wait confirm them as well as heartbeats.
-  @Test func answersToAppendsConfirmReads() throws {
+  @Test func appendResponsesConfirmReads() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.readIndex([1])
@@ -108,7 +109,7 @@ import Testing
     #expect(try settle(&raft, storage).reads.map(\.context) == [[1]])
   }
 
-  @Test func learnersConfirmNothing() throws {
+  @Test func learnersDoNotConfirmReads() throws {
     var (raft, storage) = try makeRaft(voters: [1, 2], learners: [3])
     try elect(&raft, storage, votes: [2])
     try raft.readIndex([1])
@@ -119,7 +120,7 @@ import Testing
     #expect(try settle(&raft, storage).reads.count == 1)
   }
 
-  @Test func followersAskTheLeaderOnceForAll() throws {
+  @Test func aFollowerBatchesReadsIntoOneReadIndexRequest() throws {
     var (follower, disk) = try makeRaft(2)
     try follower.step(Message(.heartbeat, to: 2, from: 1, term: 1))
     try settle(&follower, disk)
@@ -147,7 +148,7 @@ import Testing
       try settle(&raft, storage)
     }
     #expect(raft.waitingReads == 10)
-    // All of a message's reads or none.
+    // The leader accepts all reads of a message or none.
     try raft.step(Message(.readIndex, to: 1, from: 2, entries: [Entry](repeating: Entry(data: [1]), count: 10)))
     #expect(raft.waitingReads == 10)
   }
@@ -168,7 +169,7 @@ import Testing
     return try #require(try settle(&raft, storage).messages.first { $0.type == .heartbeat && $0.to == 2 })
   }
 
-  @Test func leasesAnswerAtOnceAndEnd() throws {
+  @Test func aLeaderLeaseServesReadsUntilItExpires() throws {
     var (raft, storage) = try leader()
     #expect(!raft.holdsLease)
     let message = try beat(&raft, storage)
@@ -187,7 +188,7 @@ import Testing
     #expect(try settle(&raft, storage).reads.isEmpty)
   }
 
-  /// However late the answer comes, the lease began when the message left.
+  /// The lease begins when the heartbeat is sent, however late the response arrives.
   @Test func leasesBeginWhenTheHeartbeatLeaves() throws {
     var (raft, storage) = try leader()
     let message = try beat(&raft, storage)
@@ -207,8 +208,8 @@ import Testing
     #expect(raft.role == .leader && raft.transferee == Node.none && !raft.holdsLease)
   }
 
-  /// A pause takes time, though nobody was there to count it: made up for, it ends the lease.
-  @Test func leasesEndInAPause() throws {
+  /// Time passes during a pause although no tick runs. The missed ticks are added later, and expire the lease.
+  @Test func missedTicksExpireTheLeaderLease() throws {
     var (raft, storage) = try leader()
     try answer(&raft, try beat(&raft, storage))
     raft.tick(missed: 1)
@@ -217,8 +218,8 @@ import Testing
     #expect(!raft.holdsLease)
   }
 
-  /// A member that restarts has forgotten whom it promised not to vote against.
-  @Test func restartedMembersKeepThePromise() throws {
+  /// A restarted member has forgotten which leader's lease it must respect.
+  @Test func aRestartedMemberGrantsNoVoteForAnElectionTimeout() throws {
     var (raft, _) = try makeRaft(terms: [1]) {
       $0.checkQuorum = true
       $0.readMode = .leaseBased
@@ -233,8 +234,8 @@ import Testing
     #expect(raft.term == 2 && raft.vote == 3)
   }
 
-  /// The leader counts on this member's vote not being given to anyone, itself included.
-  @Test func nobodyCampaignsWithinALease() throws {
+  /// The leader's lease relies on this member voting for no candidate, including itself.
+  @Test func aFollowerDoesNotCampaignDuringTheLeaderLease() throws {
     var (raft, _) = try makeRaft {
       $0.checkQuorum = true
       $0.readMode = .leaseBased

@@ -3,7 +3,7 @@ import Testing
 @testable import NeedletailRaft
 
 @Suite struct ReplicationTests {
-  @Test func anEarlierTermCommitsOnlyWithTheOwn() throws {
+  @Test func earlierEntriesCommitOnlyWithAnEntryOfTheCurrentTerm() throws {
     var (raft, storage) = try makeRaft(terms: [1, 2])
     try elect(&raft, storage, commits: false)
     #expect(raft.term == 3 && raft.lastIndex == 3)
@@ -13,8 +13,8 @@ import Testing
     #expect(raft.committed == 3)
   }
 
-  /// Nothing past what the append verified is committed, whatever the leader has.
-  @Test func followersCommitWhatTheyVerified() throws {
+  /// A follower commits nothing beyond the index that the append matched, whatever the leader's commit index is.
+  @Test func followersCommitOnlyUpToTheMatchedIndex() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1])
     try raft.step(Message(.append, to: 1, from: 2, term: 2, logTerm: 1, index: 1, commit: 3))
     #expect(raft.committed == 1)
@@ -22,7 +22,7 @@ import Testing
     #expect(answer.map(\.index) == [1])
   }
 
-  /// An old append that matches must not take away what came after.
+  /// An old append that matches must not truncate later entries.
   @Test func oldAppendsTruncateNothing() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1, 1])
     let old = [Entry(term: 1, index: 2)]
@@ -31,7 +31,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.index) == [2])
   }
 
-  @Test func conflictsAreReplaced() throws {
+  @Test func conflictingEntriesAreReplaced() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 2, 2])
     let new = [Entry(term: 1, index: 2), Entry(term: 3, index: 3)]
     try raft.step(Message(.append, to: 1, from: 2, term: 3, logTerm: 1, index: 1, entries: new))
@@ -40,7 +40,7 @@ import Testing
     #expect(storage.log.map(\.term) == [1, 1, 3])
   }
 
-  @Test func refusalsHintWhereLogsMayAgree() throws {
+  @Test func appendRejectionsHintWhereTheLogsMayAgree() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 2, 2, 2])
     try raft.step(Message(.append, to: 1, from: 2, term: 4, logTerm: 1, index: 4))
     let answer = try settle(&raft, storage).messages
@@ -54,7 +54,7 @@ import Testing
     #expect(leader.progress[2]?.next == 2 && leader.progress[2]?.match == 0)
   }
 
-  @Test func windowsHoldBackAndGoOn() throws {
+  @Test func aFullInflightWindowPausesAppendsUntilAResponse() throws {
     var (raft, storage) = try makeRaft {
       $0.inflightMessagesMax = 3
       $0.messageSizeMax = 0
@@ -69,7 +69,7 @@ import Testing
     try raft.step(Message(.appendResponse, to: 1, from: 2, term: 1, index: 2))
     sent = try settle(&raft, storage).messages.filter { $0.to == 2 && !$0.entries.isEmpty }
     #expect(sent.count == 1)
-    // All lost: a heartbeat's answer lets a probe out, whose answer shows what is missing.
+    // All appends are lost. A heartbeat response allows a probe, whose response shows which entries are missing.
     try raft.step(Message(.heartbeatResponse, to: 1, from: 2, term: 1))
     let probe = try settle(&raft, storage).messages.filter { $0.to == 2 }
     #expect(probe.map(\.type) == [.append] && probe.map(\.entries.count) == [0])
@@ -89,10 +89,10 @@ import Testing
     #expect(raft.progress[2]?.inflights.bytes == 300)
   }
 
-  @Test func tooMuchUncommittedIsDropped() throws {
+  @Test func proposalsOverTheUncommittedSizeLimitAreDropped() throws {
     var (raft, storage) = try makeRaft { $0.uncommittedSizeMax = 100 }
     try elect(&raft, storage)
-    // One of any size is taken where there is none.
+    // A proposal of any size is accepted if nothing is uncommitted.
     try raft.propose([UInt8](repeating: 1, count: 500))
     let last = raft.lastIndex
     #expect(throws: RaftError.proposalDropped) { try raft.propose([1]) }
@@ -104,7 +104,7 @@ import Testing
     try raft.propose([1])
   }
 
-  @Test func applyingIsBounded() throws {
+  @Test func committedEntriesAreAppliedInBoundedBatches() throws {
     let size = Entry(term: 1, index: 2, data: [1]).encodedSize
     var (raft, storage) = try makeRaft(voters: [1]) { $0.applyingSizeMax = size * 2 }
     try elect(&raft, storage, votes: [])
@@ -120,7 +120,7 @@ import Testing
     #expect(batches == [2, 2, 2, 1])
   }
 
-  /// What was written in an earlier term may have been replaced since; its word comes too late.
+  /// Entries written in an earlier term may have been replaced since, so the late storage response must be ignored.
   @Test func staleWritesMakeNothingStable() throws {
     var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
     try raft.step(Message(.append, to: 1, from: 2, term: 1, entries: [Entry(term: 1, index: 1)]))
@@ -133,7 +133,7 @@ import Testing
     #expect(raft.log.unstable.entries.count == 1)
   }
 
-  @Test func snapshotsReplaceWhatIsMissing() throws {
+  @Test func aFollowerBehindTheCompactedLogGetsASnapshot() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1, 1, 1])
     try elect(&raft, storage)
     storage.remember(Snapshot(index: 5, term: 1, members: ConfigState(voters: [1, 2, 3])))
@@ -157,7 +157,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.filter { $0.to == 3 }.map(\.index) == [5])
   }
 
-  @Test func snapshotsOfTheKnownTakeNothingAway() throws {
+  @Test func aSnapshotThatMatchesTheLogTruncatesNothing() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1, 1])
     let snapshot = Snapshot(index: 2, term: 1, members: ConfigState(voters: [1, 2, 3]))
     try raft.step(Message(.snapshot, to: 1, from: 2, term: 1, snapshot: snapshot))
@@ -165,7 +165,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.index) == [2])
   }
 
-  @Test func snapshotsBringTheirMembers() throws {
+  @Test func aSnapshotRestoresItsMembership() throws {
     var (raft, storage) = try makeRaft()
     let members = ConfigState(voters: [1, 4, 5], votersOutgoing: [1, 2], learners: [6], autoLeave: true)
     let snapshot = Snapshot(index: 9, term: 1, members: members)
@@ -174,7 +174,7 @@ import Testing
     #expect(raft.lastIndex == 9 && raft.committed == 9 && !raft.isPromotable)
     try settle(&raft, storage)
     #expect(raft.isPromotable && raft.applied == 9)
-    // Not for us.
+    // This snapshot's membership does not include the member.
     let other = Snapshot(index: 20, term: 1, members: ConfigState(voters: [2, 3]))
     try raft.step(Message(.snapshot, to: 1, from: 2, term: 1, snapshot: other))
     #expect(raft.lastIndex == 9)

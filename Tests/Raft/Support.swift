@@ -19,7 +19,7 @@ func makeRaft(
   return (try Raft(options), storage)
 }
 
-/// Does what `Ready` says, at once. The messages that leave, and what was applied.
+/// Processes `Ready` at once. Returns the outgoing messages and the applied entries.
 @discardableResult
 func settle(_ raft: inout Raft, _ storage: MemoryStorage) throws -> (
   messages: [Message], applied: [Entry], reads: [ReadState]

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct TrackerTests {
   /// Against a plain list.
-  @Test(arguments: seeds(50)) func inflightsAreAWindow(seed: UInt64) {
+  @Test(arguments: seeds(50)) func theInflightWindowMatchesAListModel(seed: UInt64) {
     var random = SeededGenerator(seed)
     let messagesMax = 1 + random.below(20)
     let bytesMax = UInt64(random.pick([0, 10, 100]))
@@ -34,7 +34,7 @@ import Testing
     Progress(match: match, next: next, inflights: Inflights(messagesMax: 2, bytesMax: 0), isLearner: false)
   }
 
-  @Test func matchNeverGoesBack() {
+  @Test func theMatchIndexNeverDecreases() {
     var one = progress(match: 5, next: 6)
     let news1 = one.acknowledge(3)
     #expect(!news1)
@@ -46,7 +46,7 @@ import Testing
     #expect(one.match == 7 && one.next == 8)
   }
 
-  @Test func staleRefusalsChangeNothing() {
+  @Test func staleRejectionsDoNotChangeProgress() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     one.sent(entries: 4, bytes: 4)
@@ -65,8 +65,8 @@ import Testing
     #expect(fresh.next == 3)
   }
 
-  /// Full windows let nothing through until a heartbeat is answered, or an append.
-  @Test func windowPausesAndResumes() {
+  /// A full window sends nothing until a heartbeat response or an append response arrives.
+  @Test func aFullWindowPausesReplicationUntilAnAcknowledgement() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     one.sent(entries: 1, bytes: 1)
@@ -87,7 +87,7 @@ import Testing
     #expect(one.isPaused && one.next == 1)
   }
 
-  @Test func snapshotsSetWhereToGoOn() {
+  @Test func probingResumesAfterThePendingSnapshot() {
     var one = progress(match: 1, next: 2)
     one.becomeSnapshot(index: 10)
     #expect(one.isPaused && one.next == 11 && one.pendingSnapshot == 10)
@@ -99,8 +99,8 @@ import Testing
     #expect(one.next == 2)
   }
 
-  /// Commit indexes travel until the follower has been told all it could use.
-  @Test func commitsAreToldOnce() {
+  /// The leader sends commit indexes until the follower has the highest one that it can use.
+  @Test func aCommitIndexIsSentToAFollowerOnlyOnce() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     #expect(one.canRaiseCommit(to: 4))
@@ -111,7 +111,7 @@ import Testing
     #expect(!one.canRaiseCommit(to: 10))
   }
 
-  /// The first vote counts; learners and strangers don't.
+  /// Only a voter's first vote counts. Votes of learners and unknown members do not.
   @Test func votesAreCountedOnce() throws {
     var tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     let state = ConfigState(voters: [1, 2, 3], learners: [4])

@@ -1,4 +1,4 @@
-// Backups beside a writer, what comes back from them, and disks that fail.
+// Backups during concurrent writes, restores from them, and failing disks.
 
 import Foundation
 import NeedletailBackend
@@ -8,7 +8,7 @@ import Testing
 @testable import NeedletailSnapshot
 
 struct BackupTests {
-  @Test(arguments: seeds(4)) func restores(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aBackupRestoresTheSameContentsAtAnyPageSize(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"), pageSize: 4096)
@@ -30,8 +30,8 @@ struct BackupTests {
     #expect(directory.names == ["db", "restored0", "restored512", "restored65536", "snapshot"])
   }
 
-  /// A backup replaces what has its name: never the database itself, whatever it is called.
-  @Test func theDatabaseIsNoBackup() throws {
+  /// A backup replaces the file at its path, but never the database itself, under any name.
+  @Test func aBackupNeverOverwritesItsDatabase() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try openDatabase(path)
@@ -46,8 +46,8 @@ struct BackupTests {
     #expect(directory.names == ["db", "link", "other"])
   }
 
-  /// Only a file is replaced, or a link: never a pipe, a device or a folder.
-  @Test func onlyFilesAreReplaced() throws {
+  /// A backup replaces only a file or a link, never a pipe, a device or a directory.
+  @Test func aBackupNeverReplacesAPipeOrDirectory() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     mkfifo(directory.file("pipe"), 0o600)
@@ -59,8 +59,8 @@ struct BackupTests {
     #expect(directory.names == ["db", "folder", "pipe"])
   }
 
-  /// A writer goes on; each backup is one state that the writer published, whole.
-  @Test(arguments: seeds(2)) func besideAWriter(seed: UInt64) throws {
+  /// A writer runs concurrently. Each backup holds exactly one state that the writer published.
+  @Test(arguments: seeds(2)) func besideAWriterEachBackupHoldsOneCommittedState(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     let isOver = Atomic<Bool>(false)
@@ -121,8 +121,9 @@ struct BackupTests {
     func digest(_ number: UInt64) -> Int? { lock.withLock { digests[number] } }
   }
 
-  /// A fault at every call: a typed error, and under the final name the old file or nothing, never half a new one.
-  @Test(arguments: ["ENOSPC", "EIO", "short", "crash"]) func everyCallFails(fault: String) throws {
+  /// A fault at every call gives a typed error. The final name keeps the old file or none, never a partial one.
+  @Test(arguments: ["ENOSPC", "EIO", "short", "crash"])
+  func aFaultAtAnyCallNeverLeavesAPartialBackup(fault: String) throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -160,7 +161,7 @@ struct BackupTests {
     }
   }
 
-  /// Fails one call, counting all that can; after a crash nothing is done any more.
+  /// Fails the call with a given number, counting every call that can fail. After a crash, all calls fail.
   private final class Faults {
     private(set) var hasFailed = false
     private var count = 0
@@ -204,7 +205,7 @@ struct BackupTests {
   }
 
   /// The data is on disk before the name is, and the name before the call returns.
-  @Test func callsComeInOrder() throws {
+  @Test func aBackupSyncsTheFileThenRenamesThenSyncsTheDirectory() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -239,7 +240,7 @@ struct BackupTests {
       ])
   }
 
-  @Test func restoreReplacesNothing() throws {
+  @Test func aRestoreNeverOverwritesAnExistingFile() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     try database.put("t", [1], [2])
@@ -254,8 +255,8 @@ struct BackupTests {
     #expect(directory.names == ["db", "snapshot"])
   }
 
-  /// A damaged snapshot makes no database, however late the damage is found.
-  @Test func damagedSnapshotMakesNothing() throws {
+  /// A corrupt snapshot creates no database, however late the corruption is found.
+  @Test func restoringACorruptSnapshotCreatesNoFile() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     var random = SeededGenerator(6)
@@ -275,7 +276,7 @@ struct BackupTests {
     #expect(directory.names == ["damaged", "db", "snapshot"])
   }
 
-  @Test func cancelling() throws {
+  @Test func aCancelledBackupLeavesNoFileOrReader() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -287,8 +288,8 @@ struct BackupTests {
     #expect(database.statistics.readers == 0)
   }
 
-  /// Full pages, nothing free, another page size.
-  @Test(arguments: seeds(2)) func compacts(seed: UInt64) throws {
+  /// The copy has full pages and no free ones, and may have another page size.
+  @Test(arguments: seeds(2)) func aCompactedCopyHasTheSameContentsInFullPages(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))
@@ -312,8 +313,9 @@ struct BackupTests {
     }
   }
 
-  /// What only the second format of a file has: keys longer than a page takes, more than 48 trees, and the gap of a dropped one.
-  @Test func everythingOfTheSecondFormat() throws {
+  /// The features of the second file format: keys too long for a page, more than 48 trees, and the gap of a dropped
+  /// tree.
+  @Test func longKeysAndManyTreesSurviveBackupCompactionAndSalvage() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     let bytes: [UInt8] = [1, 2]
@@ -341,8 +343,8 @@ struct BackupTests {
     }
   }
 
-  /// What can be read of a damaged file never takes its place: the rest may be read another day.
-  @Test func whatIsSalvagedReplacesNoSource() throws {
+  /// A salvage never replaces the corrupt file, because the rest of it may be recovered later.
+  @Test func aSalvageNeverOverwritesItsSource() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try openDatabase(path)
@@ -358,8 +360,8 @@ struct BackupTests {
     #expect(directory.names == ["db"])
   }
 
-  /// No descriptor is left for a file that is to be gone on with: its part stays.
-  @Test func aPartOutlivesARefusedOpen() throws {
+  /// No file descriptor is left to resume a partial file. The partial file must remain.
+  @Test func aPartialFileSurvivesAFailedResume() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("snapshot")
     let part = try AtomicFile(path)

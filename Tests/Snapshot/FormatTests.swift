@@ -1,4 +1,4 @@
-// The file format: what is written comes back, and a file with any byte changed, cut, moved or added is an error.
+// The file format. Written data reads back, and a file with any byte changed, removed, moved or added is an error.
 
 import Foundation
 import NeedletailBackend
@@ -16,7 +16,7 @@ struct FormatTests {
     return (reader.header, trees, reader.digest)
   }
 
-  @Test(arguments: seeds(6)) func roundTrip(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func aSnapshotReadsBackAsItWasWritten(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"), pageSize: [512, 4096, 65536][Int(seed % 3)])
@@ -41,7 +41,7 @@ struct FormatTests {
     #expect(found.digest.count == 32)
   }
 
-  @Test func headerKeepsWhatTheStoreSays() throws {
+  @Test func theHeaderKeepsTheStoreInformation() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -83,7 +83,7 @@ struct FormatTests {
   }
 
   /// Every byte, one bit of it and all of them, and every length.
-  @Test func everyByteCounts() throws {
+  @Test func anyChangedByteOrTruncationIsDetected() throws {
     let directory = try TemporaryDirectory()
     let whole = try small(directory)
     let path = directory.file("damaged")
@@ -101,8 +101,8 @@ struct FormatTests {
     #expect(try verify(whole + [0], path) == .damaged(.trailingBytes, offset: UInt64(whole.count)))
   }
 
-  /// Damage that a simple checksum would not see: sound pieces in wrong places.
-  @Test func framesKnowTheirPlaces() throws {
+  /// Intact frames in the wrong places, which a simple checksum would not detect.
+  @Test func reorderedMissingAndForeignFramesAreDetected() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -140,11 +140,11 @@ struct FormatTests {
         == .damaged(.digest, offset: UInt64(pieces.dropLast().reduce(0) { $0 + $1.count })))
   }
 
-  @Test(arguments: seeds(100)) func randomBytesAreTypedErrors(seed: UInt64) throws {
+  @Test(arguments: seeds(100)) func aCorruptHeaderWithAValidChecksumIsDetected(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     var bytes = try small(directory)
-    // Damage with a right checksum: what a hostile file would hold.
+    // Corruption with a valid checksum, as a hostile file would have.
     let at = 16 + random.below(200)
     bytes[at] ^= UInt8(1 + random.below(255))
     for _ in 0..<random.below(4) { bytes[at + 1 + random.below(3)] = UInt8(random.below(256)) }
@@ -191,8 +191,8 @@ struct FormatTests {
     return head + key + value
   }
 
-  /// What nobody but a liar writes: sound checksums over wrong records.
-  @Test func forgedRecords() throws {
+  /// Invalid records with valid checksums, which only a forged file has.
+  @Test func invalidRecordsWithValidChecksumsAreDetected() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("forged")
     var header = SnapshotHeader()
@@ -226,7 +226,7 @@ struct FormatTests {
     #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
   }
 
-  @Test func noSnapshot() throws {
+  @Test func foreignMissingAndNewerFilesGiveDistinctErrors() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("file")
     #expect(try verify([], path) == .notASnapshot(path: path))
@@ -239,8 +239,8 @@ struct FormatTests {
     #expect(try verify(newer, path) == .unsupportedVersion(found: 3, supported: 2))
   }
 
-  /// The stream goes on from any byte as if it had never stopped.
-  @Test(arguments: seeds(4)) func goesBack(seed: UInt64) throws {
+  /// The stream resumes from any byte as if it had never stopped.
+  @Test(arguments: seeds(4)) func aStreamResumesFromAnyOffsetWithTheSameBytes(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))

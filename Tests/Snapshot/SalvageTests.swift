@@ -1,4 +1,4 @@
-// What is saved of a damaged file: all entries but those that the losses name, and nothing that was not there.
+// A salvage of a corrupt file saves all entries except the reported losses, and invents none.
 
 import Foundation
 import NeedletailBackend
@@ -7,7 +7,7 @@ import Testing
 @testable import NeedletailSnapshot
 
 struct SalvageTests {
-  @Test(arguments: seeds(4)) func savesAllButDamagedPages(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aSalvageSavesEveryEntryThatItDoesNotReportLost(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let path = directory.file("db")
@@ -20,7 +20,7 @@ struct SalvageTests {
     for round in 0..<6 {
       var bytes = whole
       if round == 5 { bytes.removeLast(whole.count / 2) }
-      // Behind meta and bitmap pages.
+      // After the meta and bitmap pages.
       for _ in 0..<round { bytes[10 * 512 + random.below(bytes.count / 4)] ^= 0xFF }
       try write(bytes, path)
       let salvage = try Salvage(path)

@@ -1,4 +1,4 @@
-// What the snapshot tests share.
+// Helpers shared by the snapshot tests.
 
 import Foundation
 import NeedletailBackend

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Certificates of all kinds, made once for each process: `certificates.sh` says which.
+/// Certificates of all kinds, created once per process. `certificates.sh` lists them.
 package enum Certificates {
   private static let folder = Result {
     let folder = try TemporaryDirectory()

@@ -1,4 +1,4 @@
-// HTTP/2 byte by byte, so that tests can also say what no honest client would.
+// HTTP/2 byte by byte, so that tests can also send frames that no correct client would.
 
 package struct HTTP2Frame {
   package enum Kind {
@@ -14,7 +14,7 @@ package struct HTTP2Frame {
     package static let continuation: UInt8 = 9
   }
 
-  /// What a client says first.
+  /// The client's connection preface.
   package static let preface = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
 
   package var kind: UInt8

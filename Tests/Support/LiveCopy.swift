@@ -2,8 +2,8 @@ import Foundation
 import Glibc
 
 extension FileManager {
-  /// Copies a file, or a folder of files, that a server is writing: each holds what was there when it was read.
-  /// `copyItem` never returns where a file becomes shorter meanwhile.
+  /// Copies a file, or a directory of files, that a server is writing. Each copy holds the contents at the time of
+  /// reading. `copyItem` never returns if a file shrinks meanwhile.
   package func copyLive(_ path: String, to copy: String) throws {
     var isFolder: ObjCBool = false
     guard fileExists(atPath: path, isDirectory: &isFolder) else { throw CocoaError(.fileReadNoSuchFile) }

@@ -65,7 +65,7 @@ package final class PlainSocket: Sendable {
 
   package func finishSending() { shutdown(descriptor, Int32(SHUT_WR)) }
 
-  /// What one receive gives: empty at the end of the stream.
+  /// The bytes of one receive. Empty at the end of the stream.
   package func receive(atMost count: Int = 1 << 16) throws -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: count)
     var n = recv(descriptor, &bytes, count, 0)

@@ -1,4 +1,5 @@
-// Which random runs a test makes: the same few each time, so that its verdict is the same, unless others are asked for.
+// The seeds of random tests. They are the same in every run, so that results repeat, unless the environment requests
+// others.
 import Foundation
 
 /// The seeds of a randomised test: 1 … `usual`. NEEDLETAIL_SEEDS=k takes k times as many, NEEDLETAIL_SEED=n begins with n; n alone
@@ -9,7 +10,7 @@ package func seeds(_ usual: Int) -> [UInt64] {
   return (0..<count).map { (first ?? 1) &+ $0 }
 }
 
-/// The number that a variable of the environment asks for.
+/// The integer value of an environment variable.
 package func setting(_ name: String) -> Int? { number(name) }
 
 private func number<Number: FixedWidthInteger>(_ name: String) -> Number? {

@@ -1,8 +1,9 @@
 import Foundation
 
-/// Published test cases, a folder for each kind. Conformance/vectors/README.md says where they come from.
+/// Published test cases, in one directory per kind. Conformance/vectors/README.md lists their sources.
 package enum Vectors {
-  /// What NEEDLETAIL_VECTORS names. Otherwise the repository's own, and for kinds that it has none of, those beside the checkout.
+  /// The directory in NEEDLETAIL_VECTORS. Otherwise the repository's own, and for kinds that it lacks, the one next to
+  /// the checkout.
   package static let folders: [String] = {
     if let given = ProcessInfo.processInfo.environment["NEEDLETAIL_VECTORS"] { return [given] }
     let tests = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
@@ -10,7 +11,7 @@ package enum Vectors {
     return [tests.appendingPathComponent("Conformance/vectors").path, beside.path]
   }()
 
-  /// All files below the folder's part `path` that end so, also ones that nobody here has seen.
+  /// All files below the subdirectory `path` that have this suffix, including files added later.
   package static func files(_ path: String, _ ending: String) -> [String] {
     for folder in folders.map({ "\($0)/\(path)" }) {
       let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []

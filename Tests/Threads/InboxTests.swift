@@ -1,10 +1,10 @@
-// Messages of many threads to one: none is lost, none comes twice, each poster's come in order, and no wake-up is
-// missed.
+// Messages from many threads to one. None is lost or duplicated, each sender's messages keep their order, and no
+// wake-up is missed.
 import NeedletailThreads
 import Synchronization
 import Testing
 
-/// A message whose content is written before it is posted: who takes it must see that.
+/// A message whose content is written before it is posted. The receiver must see that content.
 private struct Letter: Sendable {
   let poster: Int
   let number: Int
@@ -50,7 +50,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
   }
 
   /// One message at a time, so that each finds the inbox empty and its owner asleep, or about to be.
-  @Test func eachMessageWakesASleeper() throws {
+  @Test func eachMessageWakesTheWaitingOwner() throws {
     let (there, back) = (Inbox<Int>(), Inbox<Int>())
     let rounds = 50_000
     let deadline_ns = seconds(60)
@@ -78,8 +78,8 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
     #expect(answered == rounds)
   }
 
-  /// A sleep uses up the wake-up of a message that it leaves where it is.
-  @Test func whatLiesThereIsNotWaitedFor() {
+  /// A sleep consumes a message's wake-up but leaves the message in the inbox.
+  @Test func aWaitReturnsAtOnceIfMessagesArePending() {
     let inbox = Inbox<Int>()
     inbox.post(1)
     let deadline_ns = seconds(20)
@@ -103,7 +103,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
     #expect(monotonicNanoseconds() - begun >= 20_000_000)
   }
 
-  @Test func whatNobodyTakesIsLetGo() {
+  @Test func unreadMessagesAreReleasedWithTheInbox() {
     do {
       let inbox = Inbox<Counted>()
       for _ in 0..<3 { inbox.post(Counted()) }

@@ -3,7 +3,7 @@ import NeedletailThreads
 import Testing
 
 @Suite struct LockTests {
-  @Test func oneThreadAtATime() throws {
+  @Test func aLockAdmitsOneThreadAtATime() throws {
     let guarded = Guarded([Int]())
     let lock = Lock()
     nonisolated(unsafe) var count = 0
@@ -21,7 +21,7 @@ import Testing
     #expect(guarded.withLock { $0.count } == 80_000 && count == 80_000)
   }
 
-  @Test func aLockKnowsItsThread() throws {
+  @Test func isMineHoldsOnlyOnTheLockingThread() throws {
     let lock = Lock()
     #expect(!lock.isMine)
     lock.lock()
@@ -33,7 +33,7 @@ import Testing
     #expect(!lock.isMine)
   }
 
-  @Test func aMonitorHandsOver() throws {
+  @Test func aMonitorSignalWakesTheWaitingThread() throws {
     let monitor = Monitor()
     nonisolated(unsafe) var turn = 0
     let rounds = 2_000
@@ -52,7 +52,7 @@ import Testing
     #expect(turn == 2 * rounds)
   }
 
-  @Test func aWaitHasItsLimit() {
+  @Test func aTimedMonitorWaitReturnsAfterItsTimeout() {
     let monitor = Monitor()
     let begun = monotonicNanoseconds()
     monitor.locked { monitor.wait(atMost_ms: 20) }

@@ -8,8 +8,8 @@ struct ProcessorsTests {
     Processors.quota(of: ControlGroup.all(of: "cpu", in: list)) { files[$0] }
   }
 
-  /// Whichever version the control group is of; its own quota or one above.
-  @Test func theSmallestQuotaCounts() {
+  /// The quota is the smallest of the process's cgroup and its ancestors, in cgroup v1 and v2.
+  @Test func theCPUQuotaIsTheSmallestCgroupQuota() {
     let root = "/sys/fs/cgroup"
     #expect(quota("0::/a/b", [root + "/a/b/cpu.max": "150000 100000"]) == 1.5)
     #expect(quota("0::/a/b", [root + "/a/cpu.max": "50000 100000", root + "/a/b/cpu.max": "max 100000"]) == 0.5)
@@ -23,8 +23,8 @@ struct ProcessorsTests {
     #expect(quota(old, [root + "/cpu/cpu.cfs_quota_us": "-1", root + "/cpu/cpu.cfs_period_us": "100000"]) == nil)
   }
 
-  /// A thread that is pinned to one processor has one.
-  @Test func pinningCounts() throws {
+  /// A thread that is pinned to one CPU counts one CPU.
+  @Test func cpuAffinityLimitsTheProcessorCount() throws {
     let before = Processors.allowed
     #expect(!before.isEmpty && Processors.count <= before.count)
     let one = try #require(before.last)

@@ -1,11 +1,11 @@
-// A thread that is told things until it is stopped.
+// A thread that receives messages until it is stopped.
 import Glibc
 import NeedletailThreads
 import Testing
 
 @Suite struct WorkerTests {
-  /// What was posted before the stop is taken; what comes later is given back.
-  @Test func aStopComesBehindWhatWasPosted() throws {
+  /// The worker receives the messages posted before the stop. `stop` returns the later ones.
+  @Test func aWorkerProcessesPostedMessagesBeforeItStops() throws {
     for round in 0..<200 {
       let worker = Worker<Int>("stopped")
       let taken = Guarded([Int]())
@@ -20,7 +20,7 @@ import Testing
     }
   }
 
-  @Test func aPauseIsAsLongAsItWasToBe() throws {
+  @Test func messagesDoNotShortenAPause() throws {
     let worker = Worker<Int>("pausing")
     let taken = Guarded([Int]())
     let pause_ns: UInt64 = 50_000_000
@@ -29,7 +29,7 @@ import Testing
       guard worker.pause(ns: pause_ns), monotonicNanoseconds() - begun >= pause_ns else { return }
       while let numbers = worker.next() { taken.withLock { $0 += numbers } }
     }
-    // They end no pause, and are there behind it.
+    // The messages do not end the pause, and are delivered after it.
     for number in 0..<10 { worker.post(number) }
     let deadline_ns = monotonicNanoseconds() + 20_000_000_000
     while taken.withLock({ $0.count }) < 10, monotonicNanoseconds() < deadline_ns { usleep(1_000) }

@@ -1,4 +1,4 @@
-// A connection's life, step by step, and what becomes of a step that it does not have.
+// The phases of a connection, and the handling of invalid transitions.
 import Testing
 
 @testable import NeedletailTransport
@@ -14,7 +14,7 @@ import Testing
     #expect(errors.contains("a connection can't go \(step)"))
   }
 
-  @Test func aLifeGoesForward() {
+  @Test func repeatedAndLateTransitionsNeverMoveAConnectionBack() {
     var connection = Self.connection()
     #expect(connection.phase == .greeting && !connection.isFinishing)
     connection.greet()
@@ -34,8 +34,8 @@ import Testing
     #expect(connection.phase == .dead && connection.isFinishing)
   }
 
-  /// From any phase there is a way to the end, and none back.
-  @Test func noStepLeadsBack() throws {
+  /// Every phase can reach `dead`, and none can return to an earlier phase.
+  @Test func noPhaseMayBecomeAnEarlierOne() throws {
     let phases = ConnectionPhase.allCases
     for (place, phase) in phases.enumerated() {
       for earlier in phases[...place] { #expect(!phase.mayBecome(earlier), "\(phase) to \(earlier)") }
@@ -44,7 +44,7 @@ import Testing
     #expect(!ConnectionPhase.greeting.mayBecome(.lingering) && !ConnectionPhase.serving.mayBecome(.lingering))
   }
 
-  @Test func aProtocolIsDecidedOnce() {
+  @Test func aConnectionMayUpdateTheStateOfItsProtocol() {
     let kept = UnsafeMutableRawPointer(bitPattern: 64)
     func speaksNative(_ connection: ReactorConnection) -> Bool {
       if case .native(let found) = connection.payload { found == kept } else { false }
@@ -64,7 +64,7 @@ import Testing
     expectAssertion(result, about: "from native")
   }
 
-  @Test func oneStreamingAnswerAtATime() {
+  @Test func aStreamingResponseBlocksOtherResponses() {
     var connection = Self.connection()
     connection.beginStreaming()
     #expect(connection.isProducing && !connection.mayRespond && connection.deferredResponses == 1)

@@ -7,7 +7,7 @@ private let sampleHeader = FrameHeader(
   length: 3, rawMethod: 0x0201, flags: FrameFlags.response | FrameFlags.endOfStream, stream: 0x0605_0403, status: 14)
 private let sampleBytes = hex("03000000" + "0102" + "0300" + "03040506" + "0e000000")
 
-/// All frames in the bytes, and what is left over.
+/// Returns all frames in the bytes, and the size of the remainder.
 private func parse(
   _ bytes: [UInt8], side: FrameParser.Side, limit: Int = 1 << 20
 ) throws(FrameError) -> (frames: [(FrameHeader, [UInt8])], left: Int, wanted: Int) {
@@ -28,7 +28,7 @@ private func frame(_ body: [UInt8], method: UInt16 = 1, flags: UInt16 = 0, strea
   return out.bytes.array
 }
 
-/// What is wrong with the first bad header that a server gets, as docs/reference/protocol.md has it.
+/// The error for the first invalid header that a server receives, as docs/reference/protocol.md specifies it.
 private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   var rest = bytes[...]
   while rest.count >= 16 {
@@ -45,7 +45,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
 }
 
 @Suite struct FrameTests {
-  @Test func headerBytes() {
+  @Test func aFrameHeaderRoundTripsAtAnUnalignedAddress() {
     // One byte in front: the header needs no alignment.
     var memory = [UInt8](repeating: 0xEE, count: 18)
     memory.withUnsafeMutableBytes { sampleHeader.store(to: $0.baseAddress! + 1) }
@@ -56,14 +56,14 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(loaded.isResponse && loaded.isEndOfStream && loaded.method == nil)
   }
 
-  @Test func methodNumbers() {
+  @Test func methodNumbersAreStable() {
     let numbers = Method.allCases.map(\.rawValue)
     #expect(
       numbers == [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24] + Array(32...36)
         + Array(48...54) + Array(64...80))
   }
 
-  @Test func severalFramesAndARest() throws {
+  @Test func theParserReturnsCompleteFramesAndLeavesTheRest() throws {
     let bytes = frame([1, 2, 3], stream: 1) + frame([], stream: 2) + frame([9], stream: 3).dropLast()
     let (frames, left, wanted) = try parse(bytes, side: .server)
     #expect(frames.map(\.0.stream) == [1, 2])
@@ -71,7 +71,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(left == 16 && wanted == 17)
   }
 
-  @Test func everyCut() throws {
+  @Test func everyPrefixYieldsOnlyItsCompleteFrames() throws {
     let bytes = frame([1, 2, 3], stream: 1) + frame([4], stream: 2)
     for size in 0...bytes.count {
       let (frames, left, wanted) = try parse(Array(bytes[..<size]), side: .server)
@@ -81,7 +81,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func limitIsSeenInTheHeader() throws {
+  @Test func anOversizedBodyIsRejectedFromItsHeader() throws {
     let header = Array(frame([UInt8](repeating: 0, count: 101))[..<16])
     #expect(throws: FrameError.bodyTooLarge(length: 101, limit: 100)) {
       try parse(header, side: .server, limit: 100)
@@ -93,7 +93,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(FrameError.bodyTooLarge(length: 1, limit: 0).code == .resourceExhausted)
   }
 
-  @Test func directionsAndFlags() throws {
+  @Test func wrongDirectionsUnknownFlagsAndReservedStreamsAreRejected() throws {
     let answer = frame([], flags: FrameFlags.response)
     let request = frame([])
     #expect(throws: FrameError.responseFromClient) { try parse(answer, side: .server) }
@@ -102,17 +102,17 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(throws: FrameError.unknownFlags(0x8001)) { try parse(frame([], flags: 0x8001), side: .client) }
     #expect(throws: FrameError.reservedStream) { try parse(frame([], stream: 0), side: .server) }
     #expect(try parse(frame([], flags: FrameFlags.response, stream: 0), side: .client).frames.count == 1)
-    // A method that nobody knows is no malformed frame: it is answered on its stream.
+    // An unknown method does not make a frame malformed. It gets a response on its stream.
     #expect(try parse(frame([], method: 999), side: .server).frames.first?.0.method == nil)
   }
 
-  @Test(arguments: seeds(3)) func noise(seed: UInt64) {
+  @Test(arguments: seeds(3)) func randomBytesParseAsTheProtocolSpecifies(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for _ in 0..<20_000 {
       var bytes = (0..<Int.random(in: 0...80, using: &generator)).map { _ in
         UInt8.random(in: .min ... .max, using: &generator)
       }
-      // Half of them get small lengths and legal flags, so that they are looked into further.
+      // Half of the inputs get small lengths and legal flags, so that the parser reads further.
       if bytes.count >= 16, Bool.random(using: &generator) {
         bytes.replaceSubrange(1..<4, with: [0, 0, 0])
         bytes[6] &= 2
@@ -128,7 +128,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func errorFrame() throws {
+  @Test func anErrorFrameCarriesItsCodeAndMessage() throws {
     var out = OutBuffer()
     defer { out.free() }
     out.append([0xAA] as [UInt8])
@@ -140,7 +140,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(body == Array("no".utf8))
   }
 
-  @Test func prefaceBytes() {
+  @Test func thePrefaceMatchesOnlyTheNativeProtocol() {
     var out = OutBuffer()
     defer { out.free() }
     Preface.append(to: &out)
@@ -157,7 +157,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func helloFrame() throws {
+  @Test func aHelloFrameRoundTripsOnStreamZero() throws {
     var out = OutBuffer()
     defer { out.free() }
     var hello = Hello()
@@ -175,7 +175,7 @@ extension OutBuffer {
 }
 
 @Suite struct OutBufferTests {
-  @Test func growsAndKeeps() {
+  @Test func aBufferKeepsItsContentsWhenItGrowsOrIsTrimmed() {
     var out = OutBuffer()
     var expected: [UInt8] = []
     for at in 0..<5_000 {

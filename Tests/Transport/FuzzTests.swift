@@ -1,4 +1,4 @@
-// Broken input at every cut and at random: a typed error or a message, never a trap, never a read beyond the end.
+// Truncated and random input gives a typed error or a message. It never traps or reads beyond the end.
 
 import NeedletailTransport
 import Testing
@@ -100,15 +100,15 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     return messages
   }
 
-  @Test(arguments: seeds(3)) func everyCut(seed: UInt64) {
+  @Test(arguments: seeds(3)) func truncatedMessagesNeverTrapADecoder(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for message in FuzzTests.sampleMessages(&generator) {
       for size in 0...message.count { _ = withExactBytes(Array(message[..<size]), readAsEverything) }
     }
   }
 
-  /// Read as what it is, a message that was cut is whole or ends early, and nothing else is wrong with it.
-  @Test(arguments: seeds(3)) func cutsAreTruncations(seed: UInt64) {
+  /// Decoded as its own type, a truncated message is either valid or fails with `truncated`.
+  @Test(arguments: seeds(3)) func aTruncatedMessageFailsOnlyAsTruncated(seed: UInt64) {
     var generator = SeededGenerator(seed)
     let messages = FuzzTests.sampleMessages(&generator)
     for (index, message) in messages.enumerated() {
@@ -126,8 +126,8 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     }
   }
 
-  /// Bytes flipped, put in, taken out.
-  @Test(arguments: seeds(3)) func mutations(seed: UInt64) {
+  /// Bytes are flipped, inserted and removed.
+  @Test(arguments: seeds(3)) func mutatedMessagesAreDecodedOrRejected(seed: UInt64) {
     var generator = SeededGenerator(seed)
     var accepted = 0
     var refused = 0
@@ -146,11 +146,11 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
         refused += 8 - count
       }
     }
-    // Both ways are really taken.
+    // Both outcomes must occur.
     #expect(accepted > 100 && refused > 100)
   }
 
-  @Test(arguments: seeds(3)) func noise(seed: UInt64) {
+  @Test(arguments: seeds(3)) func randomBytesNeverTrapADecoder(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for _ in 0..<5_000 {
       let bytes = randomBytes(Int.random(in: 0...64, using: &generator), &generator)
@@ -158,7 +158,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     }
   }
 
-  @Test(arguments: seeds(3)) func roundTrips(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func randomRangeResponsesRoundTrip(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     for _ in 0..<500 {
       var response = RangeResponse()
@@ -182,8 +182,8 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     }
   }
 
-  /// The size of a varint is what the writer writes, at every power of two and around it.
-  @Test func varintSizes() throws {
+  /// The computed size of a varint equals the bytes written, at and around every power of two.
+  @Test func theComputedVarintSizeMatchesTheWrittenBytes() throws {
     for bit in 0..<64 {
       let power = UInt64(1) << UInt64(bit)
       for value in [power, power - 1, power | 1] {

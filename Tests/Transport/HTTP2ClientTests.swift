@@ -1,4 +1,4 @@
-// nghttp2's client against our sessions: it judges every frame and field that it gets.
+// Runs nghttp2's client against our sessions. It validates every frame and field that it receives.
 import CNghttp2
 import NeedletailBytes
 import TestSupport
@@ -6,13 +6,13 @@ import Testing
 
 @testable import NeedletailTransport
 
-/// What a call was to bring, and brought.
+/// The request and the response of one call.
 private struct Exchange {
   var request: [UInt8] = []
   var sent = 0
   var fields: [String: String] = [:]
   var data: [UInt8] = []
-  /// HTTP/2's error, once it is over.
+  /// The HTTP/2 error code, once the stream is closed.
   var end: UInt32?
 }
 
@@ -99,12 +99,12 @@ private final class NghttpClient {
     return all
   }
 
-  /// False where it did not understand.
+  /// Returns false if nghttp2 rejected the bytes.
   func receive(_ bytes: [UInt8]) -> Bool { nghttp2_session_mem_recv(session, bytes, bytes.count) == bytes.count }
 }
 
 @Suite struct HTTP2ClientTests {
-  /// An answer's bytes, by what the request's say: how many, or what error.
+  /// The bytes of a response. The request determines their number, or the error.
   private static func answer(_ size: Int) -> [UInt8] { [UInt8](count: size) { $0 &* 7 &+ size } }
 
   private static func serve(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
@@ -123,7 +123,7 @@ private final class NghttpClient {
 
   private func message(_ size: Int) -> [UInt8] { [0, 0, 0, 0, 3] + bigEndian(UInt32(size))[1...] }
 
-  @Test(arguments: seeds(8)) func callsOfAllKinds(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func anNghttp2ClientCompletesUnaryStreamingAndUnknownCalls(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     var limits = HTTP2Limits()
     limits.pingStrikes = .max
@@ -164,7 +164,7 @@ private final class NghttpClient {
     }
   }
 
-  /// Some of what either has to say, cut anywhere.
+  /// Delivers the pending output of both sides, split at a random place.
   private func exchange(_ client: NghttpClient, _ rig: HTTP2Rig, _ random: inout SeededGenerator) {
     let said = client.takeOutput()
     let cut = random.below(said.count + 1)

@@ -1,5 +1,5 @@
-// Our sessions beside nghttp2's: the same frames, sound and damaged, frame by frame. After each, both have the same streams with the
-// same fields and data, or both have ended the connection.
+// Feeds the same valid and corrupt frames to our session and to nghttp2's. After each frame, both have the same streams
+// with the same fields and data, or both have closed the connection.
 import CNghttp2
 import NeedletailBytes
 import TestSupport
@@ -7,7 +7,7 @@ import Testing
 
 @testable import NeedletailTransport
 
-/// What is known of a stream.
+/// The observed state of a stream.
 private struct Seen: Equatable {
   var fields: [[UInt8]] = []
   var data: [UInt8] = []
@@ -21,7 +21,7 @@ private final class NghttpServer {
   private let options: OpaquePointer
   fileprivate(set) var streams: [Int32: Seen] = [:]
   private(set) var isOver = false
-  /// Streams whose fields break a rule that nghttp2 was told not to look at.
+  /// Streams whose fields break a rule that nghttp2 is configured not to check.
   fileprivate var unsound: [Int32] = []
 
   private static func of(_ user: UnsafeMutableRawPointer?) -> NghttpServer {
@@ -99,7 +99,7 @@ private final class NghttpServer {
   }
 }
 
-/// RFC 9113's rules for a request's fields, said as plainly as possible.
+/// RFC 9113's rules for a request's fields, stated as plainly as possible.
 private enum Fields {
   static func areSound(_ fields: [[UInt8]]) -> Bool {
     let pairs = fields.map { field in
@@ -119,7 +119,7 @@ private enum Fields {
   }
 }
 
-/// Frames as a client might send them, and as it had better not.
+/// Generates valid and invalid client frames.
 private struct Script {
   var random: SeededGenerator
   private var next: UInt32 = 1
@@ -128,11 +128,11 @@ private struct Script {
 
   private mutating func stream() -> UInt32 { next > 1 ? next - 2 * UInt32(random.below(Int(min(next, 8)) / 2) + 1) : 1 }
 
-  /// Fields in all of HPACK's forms; what was said is referred to.
+  /// Fields in all of HPACK's forms, including references to earlier fields.
   private mutating func block() -> [UInt8] {
     var block: [UInt8] = random.chance(50) ? [0x83, 0x86] : literal(":method", "POST") + [0x86]
     let path = random.pick([HTTP2Rig.unary, HTTP2Rig.stream, "/x"])
-    // Kept in the table, or named there: 62 is what was kept last.
+    // The path is added to the dynamic table or referenced there. Index 62 is the newest entry.
     block += random.chance(30) ? [0xbe] : [random.chance(60) ? 0x44 : 0x04, UInt8(path.utf8.count)] + Array(path.utf8)
     for _ in 0..<random.below(3) { block += literal("x-\(random.below(9))", "y") }
     return block
@@ -191,7 +191,7 @@ private struct Script {
     return limits
   }
 
-  /// What our session knows of its streams, in nghttp2's words as far as these were kept.
+  /// Our session's streams in the form of nghttp2's, as far as the session keeps the fields.
   private func streams(_ rig: HTTP2Rig) -> [Int32: Seen] {
     var found: [Int32: Seen] = [:]
     var next = rig.session.firstOpen
@@ -220,15 +220,15 @@ private struct Script {
     return seen
   }
 
-  /// Ours ends the connection where streams are used again that were closed, which nghttp2 passes over; and only the stream where
-  /// more comes on it than its end, as RFC 9113 has it.
+  /// Our session closes the connection if a closed stream is reused, which nghttp2 ignores. It resets only the stream
+  /// if frames follow that stream's end, as RFC 9113 specifies.
   private func isKnownDifference(_ bytes: [UInt8], _ last: HTTP2Frame?, isOursOver: Bool) -> Bool {
     guard let last, bytes[3] <= 1 else { return false }
     if isOursOver { return last.kind == 7 && [1, 5].contains(last.payload[7]) }
     return last.kind == 3 && last.payload == bigEndian(HTTP2Error.streamClosed.rawValue)
   }
 
-  @Test(arguments: seeds(400)) func asNghttp2DoesIt(seed: UInt64) throws {
+  @Test(arguments: seeds(400)) func aSessionHandlesRandomFramesAsNghttp2Does(seed: UInt64) throws {
     var script = Script(seed: seed)
     let rig = try HTTP2Rig(limits)
     let other = NghttpServer(limits)
@@ -249,7 +249,7 @@ private struct Script {
           return
         }
         if rig.isOver { return }
-        // Within a header block, ours may know already that the stream can't go on.
+        // Within a header block, our session may already know that the stream cannot continue.
         if rig.session.state.pointee.block.stream != 0 { continue }
         let (ours, theirs) = (
           streams(rig).filter { $0.value.isWhole }, other.streams.filter { $0.value.isWhole }.mapValues(facts)

@@ -16,14 +16,14 @@ struct HTTP2PreviewTests {
 
   private var headers: [UInt8] { frame(kind: 1, flags: 4, [0x83, 0x86]) }
 
-  @Test func findsTheMessageAmongControlFrames() {
+  @Test func thePreviewFindsTheMessageAmongControlFrames() {
     let ping = frame(kind: 6, flags: 0, [UInt8](repeating: 0, count: 8))
     let window = frame(kind: 8, flags: 0, [0, 0, 1, 0])
     #expect(preview(headers + data([1, 2, 3])) == [1, 2, 3])
     #expect(preview(window + ping + headers + data([1, 2, 3])) == [1, 2, 3])
   }
 
-  @Test func ignoresEverythingElse() {
+  @Test func thePreviewIgnoresAnythingButOneCompletePlainMessage() {
     let request = headers + data([1, 2, 3])
     for count in 0..<request.count { #expect(preview(Array(request[..<count])) == nil) }
     #expect(preview(request + request) == nil)

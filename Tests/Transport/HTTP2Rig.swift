@@ -15,7 +15,7 @@ final class HTTP2Rig {
   let pool: HTTP2PoolPointer
   let session: HTTP2Session
   private(set) var isOver = false
-  /// What becomes of a request; none are looked at without it.
+  /// The request handler. Without one, requests are not processed.
   private let serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)?
 
   init(_ limits: HTTP2Limits = HTTP2Limits(), serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)? = nil) throws {
@@ -54,7 +54,7 @@ final class HTTP2Rig {
     if session.isOver { isOver = true }
   }
 
-  /// What is to be sent, and no longer is.
+  /// Removes and returns the pending output.
   func takeOutput() -> [UInt8] {
     let bytes = connection.pointee.output.bytes.array
     connection.pointee.output.removeAll()

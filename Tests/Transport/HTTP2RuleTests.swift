@@ -1,4 +1,4 @@
-// What RFC 9113 says of frames that may not be, in the order of its sections: each has its error, and its scope.
+// RFC 9113's rules for invalid frames, in the order of its sections. Each rule has an error code and a scope.
 import NeedletailBytes
 import TestSupport
 import Testing
@@ -8,9 +8,9 @@ import Testing
 private typealias Kind = HTTP2Frame.Kind
 
 private enum Outcome: Equatable, CustomStringConvertible {
-  /// The connection goes on, and nothing is wrong.
+  /// The connection continues without an error.
   case fine
-  /// The call on the stream is answered.
+  /// The call on the stream gets a response.
   case answered(UInt32)
   case reset(UInt32, HTTP2Error)
   case ended(HTTP2Error)
@@ -42,7 +42,7 @@ private struct Rule: CustomTestStringConvertible, Sendable {
 
 extension Outcome: Sendable {}
 
-// MARK: - What is said
+// MARK: - Client frames
 
 private let usual = [
   (":method", "POST"), (":scheme", "http"), (":path", HTTP2Rig.unary), ("content-type", "application/grpc"),
@@ -142,7 +142,7 @@ private let streamRules: [Rule] = [
   Rule("5.1", "WINDOW_UPDATE behind both ends", .answered(1), headers(1), data(1), window(1, 1)),
   Rule(
     "5.1", "PRIORITY behind both ends", .answered(1), headers(1), data(1), frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
-  // What was on its way when the server reset the stream.
+  // Frames that were in flight when the server reset the stream.
   Rule(
     "5.1", "DATA behind the server's reset", .reset(1, .protocolError), lasting(1), window(1, 0), data(1), data(1, 0)),
   Rule("5.1", "HEADERS behind the server's reset", .reset(1, .protocolError), lasting(1), window(1, 0), headers(1, 5)),
@@ -258,7 +258,7 @@ private let requestRules: [Rule] = [
 ]
 
 @Suite struct HTTP2RuleTests {
-  /// Three streams at a time, and two frames behind a block's first.
+  /// Allows three streams at a time, and two frames after a header block's first.
   private func rig() throws -> HTTP2Rig {
     var limits = HTTP2Limits()
     limits.streams = 3
@@ -283,9 +283,11 @@ private let requestRules: [Rule] = [
     }
   }
 
-  @Test(arguments: connectionRules + streamRules + requestRules) private func rule(_ rule: Rule) throws {
+  @Test(arguments: connectionRules + streamRules + requestRules)
+  private func eachFrameSequenceHasTheOutcomeThatRFC9113Requires(_ rule: Rule) throws {
     let said = [HTTP2Frame.preface + frame(Kind.settings).bytes] + rule.said.map(\.bytes)
-    // Frame by frame, byte by byte, and in threes: what was asked is answered before the next frame is whole.
+    // Sends frame by frame, byte by byte, and in threes. Each request gets its response before the next frame is
+    // complete.
     for size in [Int.max, 1, 3] {
       let rig = try rig()
       let all = said.flatMap(\.self)
@@ -300,7 +302,7 @@ private let requestRules: [Rule] = [
     }
   }
 
-  @Test func aConnectionBeginsRight() throws {
+  @Test func aConnectionMustBeginWithThePrefaceAndSettings() throws {
     let beginnings: [([UInt8], Bool)] = [
       (HTTP2Frame.preface + ping.bytes, false), (HTTP2Frame.preface + frame(Kind.settings, 1).bytes, false),
       (HTTP2Frame.preface + headers(1).bytes, false), (HTTP2Frame.preface + data(1).bytes, false),
@@ -321,8 +323,8 @@ private let requestRules: [Rule] = [
     frames(rig.takeOutput()).filter { $0.kind == Kind.data }.map(\.payload.count)
   }
 
-  /// 6.9: answers go as far as the windows, whichever way these change.
-  @Test func windowsAreKept() throws {
+  /// Section 6.9: responses stay within the windows, however those change.
+  @Test func responsesRespectFlowControlWindows() throws {
     let rig = try HTTP2Rig { session, stream in
       guard stream.pointee.flags.contains(.clientEnded) else { return }
       _ = session.send(stream, isLast: true) { $0.append(String(repeating: "x", count: 95)) }
@@ -344,14 +346,14 @@ private let requestRules: [Rule] = [
     #expect(outcome(rest) == [.answered(1)])
   }
 
-  /// A client may send as much as it was told, and no more; what it sends is let in again.
-  @Test func clientsKeepToTheirWindows() throws {
+  /// A client may send only as much as its window allows. Data that the server consumes is credited again.
+  @Test func aClientThatExceedsItsStreamWindowIsReset() throws {
     var limits = HTTP2Limits()
     limits.streamWindow = 100_000
     let piece = [UInt8](repeating: 0, count: 10_000)
     for isTaken in [false, true] {
       let rig = try HTTP2Rig(limits)
-      // A message without end is taken in as it comes; one that is whole waits to be served.
+      // An incomplete message is consumed as it arrives. A complete one waits to be served.
       let start: [UInt8] = isTaken ? [0, 0, 0x10, 0, 0] : [0, 0, 0, 0, 0]
       rig.receive(HTTP2Frame.preface + frame(Kind.settings).bytes + lasting(1).bytes + data(1, 0, start).bytes)
       for _ in 0..<9 { rig.receive(data(1, 0, piece).bytes) }

@@ -1,4 +1,4 @@
-// Who calls: what a head proves it by is kept with its stream, and only that of the same head.
+// The authentication token of a header block is stored with its stream, and never with another stream.
 import NeedletailBytes
 import TestSupport
 import Testing
@@ -6,7 +6,7 @@ import Testing
 @testable import NeedletailTransport
 
 @Suite struct HTTP2TokenTests {
-  /// Kept in the connection's table, so that a head that comes again is a byte for each field.
+  /// Adds the field to the dynamic table, so that a repeated header block needs one byte per field.
   private func kept(_ name: String, _ value: String) -> [UInt8] { [0x40] + literal(name, value).dropFirst() }
 
   /// The tokens of streams 1, 3, 5, …, one for each block.
@@ -25,9 +25,9 @@ import Testing
     [0x83, 0x86] + kept(":path", HTTP2Rig.unary) + kept("content-type", "application/grpc")
   }
 
-  @Test func eachStreamHasItsOwn() throws {
+  @Test func eachStreamKeepsItsOwnToken() throws {
     let first = plain + kept("token", "a.1")
-    // What was kept last is 62.
+    // The newest table entry has index 62.
     let again: [UInt8] = [0x83, 0x86, 0xc0, 0xbf, 0xbe]
     let without: [UInt8] = [0x83, 0x86, 0xc0, 0xbf]
     let other = without + literal("token", "b.2")
@@ -36,21 +36,21 @@ import Testing
     #expect(try tokens(blocks, isAsked: false) == [String](repeating: "", count: 8))
   }
 
-  @Test func headsThatAreRememberedKeepTheirOwn() throws {
+  @Test func cachedHeaderBlocksKeepTheirOwnToken() throws {
     let without: [UInt8] = [0x83, 0x86, 0xc1, 0xc0]
     let (a, b) = (without + [0xbf], without + [0xbe])
     let blocks = [plain + kept("token", "a") + kept("token", "b"), a, a, b, b, a, without, without]
     #expect(try tokens(blocks) == ["a", "a", "a", "b", "b", "a", "", ""])
   }
 
-  @Test func etcdsOwnNameCountsMore() throws {
+  @Test func theTokenHeaderTakesPrecedenceOverAuthorization() throws {
     let (own, others) = (literal("token", "own"), literal("authorization", "other"))
     #expect(try tokens([plain + own + others, plain + others + own, plain + others]) == ["own", "own", "other"])
     #expect(try tokens([plain + own + literal("token", "second"), plain + others + others]) == ["own", "other"])
   }
 
-  /// Fields behind the data are nobody's proof.
-  @Test func onlyHeadsHaveThem() throws {
+  /// Trailers do not authenticate a call.
+  @Test func aTokenInTrailersIsIgnored() throws {
     let rig = try HTTP2Rig()
     rig.pool.pointee.keepsTokens = true
     let frames = [

@@ -1,4 +1,4 @@
-// Bodies of HTTP requests, cut anywhere.
+// Bodies of HTTP requests, split at any byte.
 import NeedletailTransport
 import Testing
 
@@ -32,7 +32,7 @@ private func read(
 }
 
 @Suite struct HTTPBodyTests {
-  @Test func wholeWhateverTheCuts() {
+  @Test func aBodyIsReassembledFromPartsOfAnySize() {
     let chunked = "4\r\nWiki\r\n6;name=\"x\"\r\npedia \r\nE\r\nin \r\n\r\nchunks.\r\n0\r\nX-Field: y\r\n\r\nGET /"
     for parts in 1...chunked.utf8.count {
       let result = read(chunked, .chunked, parts: parts)
@@ -44,14 +44,14 @@ private func read(
     #expect(read("x", .none, parts: 1).taken == 0 && read("x", .bytes(0), parts: 1).isComplete)
   }
 
-  @Test func brokenChunksAreRefused() {
+  @Test func malformedAndOversizedChunksAreRejected() {
     for text in ["\r\n", "x\r\n", "-1\r\n", "3\r\nabcd\r\n", "fffffffffffffffff\r\n", "3 x\r\n", "3\nabc"] {
       #expect(read(text, .chunked, parts: 3).failure == .malformed, "\(text)")
     }
     #expect(read("1;" + String(repeating: "x", count: 20_000), .chunked, parts: 7).failure == .tooLarge)
     let fields = String(repeating: "A: b\r\n", count: 3_000)
     #expect(read("0\r\n" + fields, .chunked, parts: 7).failure == .tooLarge)
-    // A length that is a lie ends at the limit.
+    // A false length stops at the limit.
     let long = String(repeating: "a", count: 4_000)
     let result = read(long, .bytes(1 << 50), parts: 100, limit: 1_000)
     #expect(!result.isComplete && result.body.count <= 1_200)
@@ -66,7 +66,7 @@ private func read(
     return found
   }
 
-  @Test func headsThatTwoReadersCouldReadDifferently() {
+  @Test func ambiguousBodyLengthHeadersAreRejected() {
     func isRefused(_ fields: String, version: Int = 1) -> Bool {
       head("POST / HTTP/1.\(version)\r\nHost: x\r\n\(fields)\r\n\r\n") == nil
     }

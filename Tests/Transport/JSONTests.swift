@@ -3,7 +3,7 @@ import Foundation
 import NeedletailTransport
 import Testing
 
-/// The outcome and the wire form, or the error's words.
+/// The outcome and the wire form, or the error message.
 private struct Converted {
   var wire: [UInt8] = []
   var outcome: JSONToProto.Outcome?
@@ -44,7 +44,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
 }
 
 @Suite struct JSONTests {
-  @Test func requestsInEverySpelling() {
+  @Test func everyJSONSpellingOfARequestGivesTheSameProtobuf() {
     let plain: [UInt8] = [0x0a, 3, 0x66, 0x6f, 0x6f, 0x12, 1, 0, 0x18, 5, 0x28, 2]
     for text in [
       #"{"key":"Zm9v","range_end":"AA==","limit":"5","sort_order":"DESCEND"}"#,
@@ -59,7 +59,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(wire(#"{"revision":-1}"#, "RangeRequest") == [0x20] + [UInt8](repeating: 0xff, count: 9) + [1])
     #expect(converted(Array(" \n".utf8), "RangeRequest").outcome == .nothing)
     #expect(converted(Array(#"{} {"key":5}"#.utf8), "RangeRequest").outcome == .message(end: 2))
-    // Zeros of choices go over the wire, elements too.
+    // Zero values of oneof fields and of repeated elements are encoded.
     #expect(wire(#"{"version":"0"}"#, "Compare") == [0x20, 0])
     #expect(wire(#"{"filters":["NOPUT","NODELETE",0]}"#, "WatchCreateRequest") == [0x28, 0, 0x28, 1, 0x28, 0])
     #expect(
@@ -67,8 +67,8 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
         == [0x12, 5, 0x12, 3, 0x0a, 1, 0x61, 0x12, 0])
   }
 
-  /// What Debian's etcd 3.4.23 says, word for word.
-  @Test func refusalsInGoWords() {
+  /// The exact messages of Debian's etcd 3.4.23.
+  @Test func invalidJSONGivesGosErrorMessages() {
     for (text, words) in [
       (#"{"key":"Zm9v""#, "unexpected EOF"), (#"{"key":"Zm9"#, "unexpected EOF"),
       (#"{"key":"Zm9"}"#, "illegal base64 data at input byte 0"),
@@ -106,7 +106,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(refusal(#"{"success":[null]}"#, "TxnRequest") != nil)
   }
 
-  @Test func nestingIsBoundedAndCostsItsBytes() throws {
+  @Test func nestingDepthIsBoundedAndDeepRequestsConvertQuickly() throws {
     let deep = String(repeating: "[", count: 100_000)
     #expect(refusal(deep) == "exceeded max depth")
     // Transactions in each other with two MiB inside the innermost: time must not grow with depth times size.
@@ -118,7 +118,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(out.count > 3 << 19 && Date().timeIntervalSince(begun) < 10)
   }
 
-  @Test func answers() {
+  @Test func responsesConvertToTheGatewaysJSON() {
     #expect(json([], "RangeResponse") == "{}")
     let header: [UInt8] = [0x0a, 4, 0x08, 7, 0x18, 9]
     let pair: [UInt8] = [0x12, 8, 0x0a, 1, 0x61, 0x10, 2, 0x2a, 1, 0xff]
@@ -134,7 +134,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(json([0x0a, 5, 1], "RangeResponse") == nil)
   }
 
-  @Test(arguments: seeds(3)) func base64BothWays(seed: UInt64) {
+  @Test(arguments: seeds(3)) func base64RoundTripsAndMatchesFoundation(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for count in 0..<70 {
       let bytes = (0..<count).map { _ in UInt8.random(in: 0...255, using: &generator) }
@@ -151,8 +151,8 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     }
   }
 
-  /// Random and damaged texts: an error or a message, never a trap, and what is taken ends within the text.
-  @Test(arguments: seeds(3)) func garbageIsRefused(seed: UInt64) {
+  /// Random and corrupt texts give an error or a message, and never trap. An accepted message ends within the text.
+  @Test(arguments: seeds(3)) func mutatedJSONNeverTrapsTheConverter(seed: UInt64) {
     var generator = SeededGenerator(seed)
     let samples = [
       #"{"compare":[{"key":"YQ==","target":"VALUE","value":"Yg=="}],"success":[{"request_range":{"key":"YQ=="}}]}"#,
@@ -178,8 +178,8 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     }
   }
 
-  /// The table is what proto/*.proto say.
-  @Test func tableEqualsTheProtocol() throws {
+  /// The table matches proto/*.proto.
+  @Test func theMessageTableMatchesTheProtoFiles() throws {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../proto")
     var fields = 0
     for file in ["rpc.proto", "kv.proto", "v3lock.proto", "v3election.proto"] {

@@ -1,12 +1,12 @@
-// Deferred answers that no client takes.
+// Deferred responses that are too large for any client.
 import Glibc
 import Testing
 
 @testable import NeedletailTransport
 
 @Suite struct LargeAnswerTests {
-  /// Its memory can't be read: whoever copies it finds out.
-  @Test func whatNobodyTakesIsAnErrorInItsPlace() throws {
+  /// The body's memory is unreadable, so any attempt to copy it crashes.
+  @Test func anOversizedDeferredResponseBecomesResourceExhausted() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
     let size = FrameLimits.responseBodyBytes + 1

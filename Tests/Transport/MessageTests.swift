@@ -10,7 +10,7 @@ private let first = KeyValue(
 private let second = KeyValue(key: [0x62])
 
 @Suite struct MessageTests {
-  @Test func rangeRequestWithEveryField() throws {
+  @Test func aFullRangeRequestMatchesGoldenBytes() throws {
     let golden = hex(
       "0a036100ff12016218ac0220ffffffffffffffffff0128023004380140014801500158800160808080808020"
         + "68ffffffffffffffff7f")
@@ -31,7 +31,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func rangeRequestForOneKey() throws {
+  @Test func aSingleKeyRangeRequestMatchesGoldenBytes() throws {
     try withExactBytes(hex("0a03666f6f")) { bytes in
       let view = try RangeRequestView(bytes)
       #expect(view.key.array == Array("foo".utf8))
@@ -42,7 +42,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func putRequest() throws {
+  @Test func aPutRequestMatchesGoldenBytes() throws {
     let golden = hex(
       "0a8201" + String(repeating: "6b", count: 130) + "12017618808080808080808080012001" + "28013001")
     try withExactBytes(golden) { bytes in
@@ -57,7 +57,7 @@ private let second = KeyValue(key: [0x62])
     #expect(empty.key.isEmpty && empty.value.isEmpty && empty.encoded().isEmpty)
   }
 
-  @Test func deleteRangeRequest() throws {
+  @Test func aDeleteRangeRequestMatchesGoldenBytes() throws {
     let golden = hex("0a016b1201001801")
     try withExactBytes(golden) { bytes in
       let view = try DeleteRangeRequestView(bytes)
@@ -68,7 +68,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func rangeResponse() throws {
+  @Test func aRangeResponseMatchesGoldenBytes() throws {
     var response = RangeResponse()
     response.header = header
     response.kvs = [first, second]
@@ -81,7 +81,7 @@ private let second = KeyValue(key: [0x62])
     #expect(RangeResponse().encoded() == hex("0a00"))
   }
 
-  @Test func rangeResponseOfEtcd() throws {
+  @Test func aRangeResponseFromEtcdRoundTrips() throws {
     let golden = hex(
       "0a1808ef9c8d98f6f9a28d481092e7e1d882ffe6b2021805200212100a03666f6f1002180320022a0362617a2001")
     let response = try withExactBytes(golden) { bytes throws(ProtoError) in try RangeResponse(bytes) }
@@ -98,7 +98,7 @@ private let second = KeyValue(key: [0x62])
     #expect(response.encoded() == golden)
   }
 
-  @Test func putResponse() throws {
+  @Test func aPutResponseMatchesGoldenBytes() throws {
     var response = PutResponse()
     response.header = header
     response.prevKV = first
@@ -107,7 +107,7 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try PutResponse(bytes) } == response)
   }
 
-  @Test func deleteRangeResponse() throws {
+  @Test func aDeleteRangeResponseMatchesGoldenBytes() throws {
     var response = DeleteRangeResponse()
     response.header = header
     response.deleted = 2
@@ -118,7 +118,7 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try DeleteRangeResponse(bytes) } == response)
   }
 
-  @Test func statusResponse() throws {
+  @Test func aStatusResponseMatchesGoldenBytes() throws {
     var response = StatusResponse()
     response.header = header
     response.version = "0.1.0"
@@ -140,7 +140,7 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try StatusResponse(bytes) } == response)
   }
 
-  @Test func hello() throws {
+  @Test func aHelloMatchesGoldenBytes() throws {
     var hello = Hello()
     hello.maxBodyBytes = 2_097_152
     hello.maxStreams = 1024
@@ -150,8 +150,8 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try Hello(bytes) } == hello)
   }
 
-  /// Types made by hand read and write all that proto/ says of their messages, as generated ones do.
-  @Test func everyFieldIsKept() throws {
+  /// Handwritten types read and write every field that proto/ defines for their messages, as generated ones do.
+  @Test func handwrittenMessagesRoundTripEveryField() throws {
     func check<M: ProtoEncodable>(_ message: String, _ read: (UnsafeRawBufferPointer) throws -> M) throws {
       let full = try FullMessage.bytes(#require(MessageTable.services.message(message)))
       #expect(try withExactBytes(full) { bytes throws in try read(bytes).encoded() } == full, "\(message)")
@@ -169,15 +169,15 @@ private let second = KeyValue(key: [0x62])
     try check("WatchResponse") { try WatchResponse($0) }
   }
 
-  /// A field that comes twice: the last counts. Unknown fields of every wire type, groups too, are stepped over.
-  @Test func unknownAndRepeatedFields() throws {
+  /// If a field occurs twice, the last value wins. Unknown fields of every wire type are skipped, including groups.
+  @Test func unknownFieldsAreSkippedAndTheLastDuplicateWins() throws {
     let unknown = "f80101" + "f9010102030405060708" + "fa0103616263" + "fb01f8010bfc01" + "fd0101020304"
     let message = hex(unknown + "0a0161" + unknown + "0a026262" + unknown)
     let key = try withExactBytes(message) { bytes throws(ProtoError) in try RangeRequestView(bytes).key.array }
     #expect(key == [0x62, 0x62])
   }
 
-  @Test func typedErrors() {
+  @Test func malformedProtobufGivesTypedErrors() {
     func failure(_ text: String) -> ProtoError? {
       do {
         _ = try withExactBytes(hex(text)) { bytes throws(ProtoError) in try RangeRequestView(bytes).limit }

@@ -6,7 +6,7 @@ import Testing
 /// Connections that move between reactors, and the decisions that are taken per reactor.
 @Suite(.serialized)
 struct MoveTests {
-  /// Small, large and deferred responses, with requests that are cut anywhere, so that buffered input moves too.
+  /// Small, large and deferred responses. The requests are split at any byte, so that buffered input moves too.
   @Test(arguments: ReactorTests.kinds) func forcedMovesKeepEveryByte(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.balancing = .always
@@ -50,7 +50,7 @@ struct MoveTests {
     #expect(group.connections(0) == 2 && group.connections(1) == 2)
   }
 
-  @Test func anImbalanceMustLast() {
+  @Test func theBalancerActsOnlyOnALastingImbalance() {
     var balancer = Balancer()
     let gaps = [(900, 0), (100, 0), (900, 0), (900, 100), (900, 0), (900, 800), (250, 0), (250, 0)].map {
       balancer.gap(own: $0, least: $1)
@@ -59,13 +59,13 @@ struct MoveTests {
   }
 
   @Test(arguments: [([800], 0), ([400, 400], 1), ([200, 200, 200, 200], 2), ([0, 700, 100], 1)])
-  func movesNarrowTheGap(loads: [Int], moved: Int) {
+  func connectionMovesNeverWidenTheLoadGap(loads: [Int], moved: Int) {
     var gap = 800
     #expect(loads.filter { Balancer.takes($0, from: &gap) }.count == moved)
     #expect(abs(gap) <= 800)
   }
 
-  @Test func pollingFollowsTheIdlePeriods() {
+  @Test func busyPollingIsUsedOnlyWhileIdlePeriodsAreShort() {
     var poll = BusyPoll(limit_ns: 50_000)
     #expect(!poll.pays)
     for _ in 0..<20 { poll.record(idle_ns: 20_000) }
@@ -81,7 +81,7 @@ struct MoveTests {
     #expect(waits == [500], "an idle reactor sleeps at once")
   }
 
-  @Test func thePoolIsBoundedAndReusesMemory() {
+  @Test func theBufferPoolIsBoundedAndReusesMemory() {
     var pool = BufferPool()
     defer { pool.free() }
     var starts: [UnsafeMutableRawPointer?] = []

@@ -7,10 +7,10 @@ import Synchronization
 
 let reactorKinds: [ReactorKind] = ioMethods(fallback: .epoll, ioUring: .ioUring)
 
-/// A handler with a tiny protocol of its own: { length u32, kind u8, payload }, answered by { length, kind, payload }.
-///   E  echo            D  echo, deferred: another thread posts the answer
-///   B  payload is a u32: answer that many bytes        X  malformed: an error text, then the connection ends
-///   H  held: counted as deferred and never answered
+/// A handler with a tiny protocol. Requests and responses are both { length u32, kind u8, payload }.
+///   E  echo            D  echo, deferred: another thread posts the response
+///   B  payload is a u32: return that many bytes        X  malformed: an error text, then the connection ends
+///   H  held: counted as deferred, and never gets a response
 struct EchoHandler: Handler {
   let group: ReactorGroup
   let index: Int
@@ -120,7 +120,7 @@ final class EchoServer: @unchecked Sendable {
   private let lock = NSLock()
   private(set) var failures: [ReactorError] = []
 
-  /// `security`: how its listeners are secured, and who shakes hands for them.
+  /// `security`: the TLS settings of the listeners, and the pool that runs their handshakes.
   init(
     _ kind: ReactorKind, reactors: Int = 1, address: ListenAddress = .tcp(host: "127.0.0.1", port: 0),
     limits: ReactorLimits = ReactorLimits(), security: (SecureListeners, ListenerSecurity)? = nil
@@ -160,7 +160,7 @@ final class EchoServer: @unchecked Sendable {
     (0..<group.count).reduce(0) { $0 + group.counters($1).read(field) }
   }
 
-  /// Stops, and tells how long that took.
+  /// Stops the server, and returns how long that took.
   @discardableResult
   func stop(within_ms: Int32 = 2_000) -> TimeInterval {
     let begun = Date()
@@ -181,7 +181,7 @@ extension PlainSocket {
     }
   }
 
-  /// The next answer's frame without its length.
+  /// The next response's frame without its length.
   func frame() throws -> [UInt8] {
     let head = try receive(exactly: 4)
     let length = head.withUnsafeBytes { $0.loadUnaligned(as: UInt32.self) }

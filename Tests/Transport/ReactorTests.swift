@@ -11,7 +11,7 @@ struct ReactorTests {
   static let kinds = reactorKinds
 
   @Test("A pipeline of requests is answered in order, whatever its cuts", arguments: kinds)
-  func everyByteBoundary(_ kind: ReactorKind) throws {
+  func pipelinedResponsesKeepTheirOrderAtEverySplit(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let stream = request("E", "first") + request("E", "") + request("E", "the third one is longer") + request("E", "4")
@@ -30,7 +30,7 @@ struct ReactorTests {
   }
 
   @Test("A request of a megabyte arrives whole", arguments: kinds)
-  func largeRequest(_ kind: ReactorKind) throws {
+  func aLargeRequestArrivesIntact(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -43,7 +43,7 @@ struct ReactorTests {
   }
 
   @Test("A malformed request gets its error text, then the end, even with unread bytes behind it", arguments: kinds)
-  func malformed(_ kind: ReactorKind) throws {
+  func aMalformedRequestGetsAnErrorBeforeTheClose(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -54,7 +54,7 @@ struct ReactorTests {
   }
 
   @Test("A peer that ends its stream after its requests gets all answers", arguments: kinds)
-  func halfClosed(_ kind: ReactorKind) throws {
+  func aHalfClosedConnectionGetsAllResponses(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -65,7 +65,7 @@ struct ReactorTests {
   }
 
   @Test("A stream that ends within a request is told so", arguments: kinds)
-  func truncated(_ kind: ReactorKind) throws {
+  func aTruncatedRequestIsReportedToTheClient(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -75,7 +75,7 @@ struct ReactorTests {
   }
 
   @Test("Answers from another thread come in the order they were posted", arguments: kinds)
-  func deferredOrder(_ kind: ReactorKind) throws {
+  func deferredResponsesKeepTheirOrder(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -86,14 +86,14 @@ struct ReactorTests {
   }
 
   @Test("An answer for a connection that has gone is dropped", arguments: kinds)
-  func orphans(_ kind: ReactorKind) throws {
+  func aResponseForAClosedConnectionIsDropped(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     server.log.workers.suspend()
     var socket: PlainSocket? = try PlainSocket(server)
     try socket?.send(request("D", "for nobody"))
     #expect(eventually { server.counter(.receivedBytes) > 0 })
-    // A reset, not an orderly end: the connection goes although it waits for an answer.
+    // A reset instead of an orderly close removes the connection, although it waits for a response.
     var linger = Glibc.linger(l_onoff: 1, l_linger: 0)
     setsockopt(socket!.descriptor, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout<Glibc.linger>.size))
     socket = nil
@@ -106,7 +106,7 @@ struct ReactorTests {
   }
 
   @Test("A reader that does not read is not read from: memory stays bounded and nothing is lost", arguments: kinds)
-  func slowReader(_ kind: ReactorKind) throws {
+  func aSlowReaderCausesBackpressure(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
     let server = try EchoServer(kind, limits: limits)
@@ -126,7 +126,7 @@ struct ReactorTests {
   }
 
   @Test("Many connections over two reactors, each with its own pipeline", arguments: kinds)
-  func manyConnections(_ kind: ReactorKind) throws {
+  func manyConnectionsAreSpreadEvenlyAndServed(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     // On a slow machine a reactor would be busy enough to move connections, and this test counts them.
     limits.balancing = .never
@@ -148,7 +148,7 @@ struct ReactorTests {
   }
 
   @Test("Over the connection limit a client is told so", arguments: kinds)
-  func connectionLimit(_ kind: ReactorKind) throws {
+  func aClientOverTheConnectionLimitGetsAnError(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 4
     let server = try EchoServer(kind, limits: limits)
@@ -169,7 +169,7 @@ struct ReactorTests {
   }
 
   @Test("Beyond those who are told so, a connection is closed at once", arguments: kinds)
-  func connectionsWithoutRoom(_ kind: ReactorKind) throws {
+  func connectionsOverTheRejectionLimitAreClosedAtOnce(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
     limits.rejections = 1
@@ -185,7 +185,7 @@ struct ReactorTests {
   }
 
   @Test("A connection that never says anything, or stops within a request, is given up", arguments: kinds)
-  func deadlines(_ kind: ReactorKind) throws {
+  func silentAndStalledConnectionsTimeOut(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .milliseconds(100)) { meter in
       var limits = ReactorLimits()
       limits.greeting_ms = 200
@@ -210,7 +210,7 @@ struct ReactorTests {
   }
 
   @Test("A peer that takes no answers is given up at last", arguments: kinds)
-  func stalledReader(_ kind: ReactorKind) throws {
+  func aClientThatNeverReadsIsDisconnected(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.stall_ms = 300
     limits.linger_ms = 200
@@ -222,7 +222,7 @@ struct ReactorTests {
   }
 
   @Test("A stop answers what was taken, closes the rest and returns", arguments: kinds)
-  func gracefulStop(_ kind: ReactorKind) throws {
+  func aGracefulStopFinishesRequestsInFlight(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     let idle = try PlainSocket(server)
     try idle.send(request("E", "x"))
@@ -248,7 +248,7 @@ struct ReactorTests {
   }
 
   @Test("What can't be finished in the stop's time is cut off", arguments: kinds)
-  func boundedStop(_ kind: ReactorKind) throws {
+  func aStopDisconnectsUnfinishedRequestsAtItsDeadline(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     let socket = try PlainSocket(server)
     try socket.send(request("H", "never answered"))
@@ -260,7 +260,7 @@ struct ReactorTests {
   }
 
   @Test("Unix sockets work alike, and a stale socket file is replaced", arguments: kinds)
-  func unixSocket(_ kind: ReactorKind) throws {
+  func aUnixListenerReplacesAStaleSocketFile(_ kind: ReactorKind) throws {
     let path = "/tmp/needletail-reactor-\(getpid()).sock"
     for _ in 0..<2 {
       let stale = try ListenAddress.unix(path: path).listen()

@@ -1,4 +1,5 @@
-// Buffers whose memory is refused: what was there stays, what comes goes nowhere, and cutting back makes them whole.
+// Buffers whose allocation fails. Earlier bytes stay, later bytes are discarded, and truncating makes the buffer usable
+// again.
 import NeedletailTransport
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
 
   private func contents(_ buffer: OutBuffer) -> [UInt8] { Array(buffer.bytes) }
 
-  @Test func whatWasWrittenStays() {
+  @Test func aFailedAllocationKeepsEarlierBytes() {
     refusing(beyond: 1 << 10) {
       var buffer = OutBuffer.fallible
       defer { buffer.free() }
@@ -20,7 +21,7 @@ import Testing
       #expect(!buffer.isRejected)
       [UInt8](repeating: 8, count: 100).withUnsafeBytes { buffer.append($0) }
       #expect(buffer.isRejected && buffer.count == 1_100 && buffer.start == nil && buffer.bytes.isEmpty)
-      // Every way of writing goes on counting.
+      // Every kind of write still increases the count.
       buffer.append(byte: 1)
       buffer.append("text")
       _ = buffer.reserve(1 << 20)
@@ -41,7 +42,7 @@ import Testing
   }
 
   /// More than 4 GiB, counted and never written.
-  @Test func aBodyThatNoHeaderCanSayIsNoFrame() {
+  @Test func aBodyTooLongForTheLengthFieldIsDiscarded() {
     refusing(beyond: 1 << 10) {
       var buffer = OutBuffer.fallible
       defer { buffer.free() }
@@ -59,7 +60,7 @@ import Testing
     }
   }
 
-  @Test func nothingWasWritten() {
+  @Test func aBufferIsReusableAfterItsFirstAllocationFails() {
     refusing(beyond: 100) {
       var buffer = OutBuffer.fallible
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
@@ -72,7 +73,7 @@ import Testing
       #expect(contents(buffer) == [3])
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
       #expect(buffer.isRejected)
-      // Freed as any other, and refusable still.
+      // The buffer is freed like any other, and stays fallible.
       buffer.free()
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
       #expect(buffer.isRejected)
@@ -80,7 +81,7 @@ import Testing
     }
   }
 
-  @Test func othersAreNotRefused() {
+  @Test func theAllocationLimitAppliesOnlyToFallibleBuffers() {
     refusing(beyond: 100) {
       var buffer = OutBuffer()
       defer { buffer.free() }
@@ -89,8 +90,9 @@ import Testing
     }
   }
 
-  /// However the bytes come, and however often somebody asks: heads' room stands where frames are cut, and nothing is lost.
-  @Test(arguments: [UInt64(1), 2, 3, 4]) func framesAreCutWhereTheyShall(_ seed: UInt64) {
+  /// For any sizes of appends and any number of calls to `cut`, each frame boundary has space for a header and no byte
+  /// is lost.
+  @Test(arguments: [UInt64(1), 2, 3, 4]) func framesAreSplitAtTheFrameSizeWithoutLosingBytes(_ seed: UInt64) {
     var state = seed
     func random(_ count: Int) -> Int {
       state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
@@ -141,7 +143,7 @@ import Testing
       }
       cuts.cut(&buffer)
       var bytes = contents(buffer)
-      // The room for a header holds whatever was there before.
+      // The space for a header holds stale bytes.
       for at in bytes.indices where at % period < FrameCuts.headSize { bytes[at] = 0 }
       return (bytes, cuts.next)
     }
@@ -154,7 +156,7 @@ import Testing
     }
   }
 
-  @Test func whatIsTakenOutOfTheMiddle() {
+  @Test func removingBytesFromTheMiddleClosesTheGap() {
     var buffer = OutBuffer.fallible
     defer { buffer.free() }
     buffer.append("abcdef")

@@ -10,7 +10,7 @@ import Testing
 
 private func file(_ name: String) throws -> TLSFile { TLSFile(flag: "--\(name)", path: try Certificates.path(name)) }
 
-/// An echo server with TLS, and what it says of those that it refuses.
+/// An echo server with TLS, which records why it rejects clients.
 private final class SecureServer: @unchecked Sendable {
   let echo: EchoServer
   let endpoint: TLSEndpoint
@@ -127,7 +127,7 @@ private final class SecureSocket {
     return Array(text[..<count])
   }
 
-  /// Until the server says that it has said all.
+  /// Receives until the server sends close_notify.
   func receiveToEnd() throws -> [UInt8] {
     while !isAtEnd {
       let more = try socket.receive()
@@ -143,7 +143,7 @@ struct SecureReactorTests {
   static let kinds = reactorKinds
 
   @Test("Requests are answered over TLS as they are without, however their bytes are cut", arguments: kinds)
-  func pipelines(_ kind: ReactorKind) throws {
+  func pipelinedTLSRequestsAreServedAtAnySplit(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
     let stream = request("E", "first") + request("D", "later") + request("E", "")
@@ -163,7 +163,7 @@ struct SecureReactorTests {
   }
 
   @Test("Chunks that are decrypted before their turn keep their order", arguments: kinds, seeds(2))
-  func manyConnectionsInOneBatch(_ kind: ReactorKind, seed: UInt64) throws {
+  func chunksDecryptedInOneBatchKeepTheirOrder(_ kind: ReactorKind, seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let server = try SecureServer(kind)
     defer { server.stop() }
@@ -187,14 +187,14 @@ struct SecureReactorTests {
   }
 
   @Test("A megabyte each way, from many at once over two reactors", arguments: kinds)
-  func large(_ kind: ReactorKind) throws {
+  func largeTLSMessagesArriveIntact(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind, reactors: 2)
     defer { server.stop() }
     let sockets = try (0..<10).map { _ in try SecureSocket(server) }
     let payload = [UInt8](count: (1 << 20) - 1) { $0 &* 2_654_435_761 >> 13 }
     let message = request("E", payload)
     for socket in sockets {
-      // The server answers while more comes.
+      // The server responds while more data arrives.
       let bytes = socket.sealed(message + message)
       let sender = Thread { [plain = socket.socket] in try? plain.send(bytes) }
       sender.start()
@@ -205,7 +205,7 @@ struct SecureReactorTests {
   }
 
   @Test("The first requests may come with the last of the handshake, however many they are", arguments: kinds)
-  func atOnce(_ kind: ReactorKind) throws {
+  func requestsSentRightAfterTheHandshakeAreServed(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
     for _ in 0..<20 {
@@ -219,7 +219,7 @@ struct SecureReactorTests {
   }
 
   @Test("Both sides say when they have said all; what breaks off without is no end", arguments: kinds)
-  func ends(_ kind: ReactorKind) throws {
+  func theServerSendsCloseNotifyAfterItsLastResponse(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
     let socket = try SecureSocket(server)
@@ -237,7 +237,7 @@ struct SecureReactorTests {
   }
 
   @Test("A reader that does not read is not read from", arguments: kinds)
-  func slowReader(_ kind: ReactorKind) throws {
+  func aSlowTLSReaderCausesBackpressure(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
     let server = try SecureServer(kind, limits: limits)
@@ -252,7 +252,7 @@ struct SecureReactorTests {
   }
 
   @Test("Who is not let in is told why, and so is the log", arguments: kinds)
-  func refusals(_ kind: ReactorKind) throws {
+  func aRejectedHandshakeIsReportedToTheClientAndTheLog(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind) {
       $0.trusted = try file("ca.pem")
       $0.verifies = true
@@ -264,7 +264,7 @@ struct SecureReactorTests {
     for (name, reason) in [(nil, "certificate required"), ("stranger", "unknown certificate authority")]
       as [(String?, String)]
     {
-      // In TLS 1.3 the client has finished before it is judged.
+      // In TLS 1.3, the client finishes its handshake before the server validates its certificate.
       var why = ""
       do {
         let socket = try SecureSocket(server, certificate: name)
@@ -284,7 +284,7 @@ struct SecureReactorTests {
   }
 
   @Test("One address for both", arguments: kinds)
-  func both(_ kind: ReactorKind) throws {
+  func oneListenerServesPlaintextAndTLS(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind, allowsPlaintext: true)
     defer { server.stop() }
     let (plain, secure) = (try PlainSocket(server.echo), try SecureSocket(server))
@@ -297,7 +297,7 @@ struct SecureReactorTests {
   }
 
   @Test("Handshakes left half done are given up in time, and hold up nobody elsewhere", arguments: kinds)
-  func halfDone(_ kind: ReactorKind) throws {
+  func unfinishedHandshakesTimeOutWithoutBlockingOthers(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
       var limits = ReactorLimits()
       limits.greeting_ms = 1_000
@@ -324,7 +324,7 @@ struct SecureReactorTests {
       try standing.send(request("E", "x"))
       #expect(try standing.receive(exactly: 6) == request("E", "x"))
       #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
-      // Newcomers took the places of some.
+      // New handshakes evicted some of the pending ones.
       let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
       #expect(server.refusals.filter { reasons.contains($0) }.count == half.count && Set(server.refusals).count == 2)
       let next = try meter.step { try SecureSocket(server) }
@@ -334,7 +334,7 @@ struct SecureReactorTests {
   }
 
   @Test("A certificate that is revoked ends its connections", arguments: kinds)
-  func revocation(_ kind: ReactorKind) throws {
+  func revokingACertificateClosesItsConnections(_ kind: ReactorKind) throws {
     let folder = try TemporaryDirectory()
     func put(_ name: String) throws {
       try Data(contentsOf: URL(fileURLWithPath: Certificates.path(name))).write(

@@ -1,4 +1,4 @@
-// What the tests of messages and frames share.
+// Helpers shared by the tests of messages and frames.
 
 import NeedletailTransport
 @_exported import TestSupport

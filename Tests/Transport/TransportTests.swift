@@ -7,8 +7,8 @@ import Testing
 /// Transports without a loop around them: each step of a turn by hand.
 @Suite(.serialized)
 struct TransportTests {
-  /// Posts a message when the mailbox has just been emptied and the turn's other news have not been looked at: it must end the
-  /// next wait, which would otherwise sleep over an answer.
+  /// Posts a message just after the mailbox is emptied, before the turn's other events are processed. The message must
+  /// end the next wait, or the reactor would sleep with a response pending.
   private func postBetween<T: Transport>(_ transport: inout T, _ group: ReactorGroup, wasWoken: (T) -> Bool) throws {
     let mailbox = group.mailbox(0)
     func post(_ number: UInt32) {
@@ -40,7 +40,7 @@ struct TransportTests {
     #expect(transport.endAll { _ in } == 0)
   }
 
-  @Test(.needsIOUring) func aRingHearsOfEachMessage() throws {
+  @Test(.needsIOUring) func eachMailboxMessageWakesAnIOUringTransport() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
     let ring = try RingTransport(.ioUring, group: group, index: 0, listeners: [], limits: ReactorLimits())
@@ -48,15 +48,15 @@ struct TransportTests {
     try postBetween(&transport, group) { $0.head != $0.batchEnd }
   }
 
-  @Test func epollHearsOfEachMessage() throws {
+  @Test func eachMailboxMessageWakesAnEpollTransport() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
     var transport = try EpollTransport(group: group, index: 0, listeners: [], limits: ReactorLimits())
     try postBetween(&transport, group) { $0.eventCount > 0 }
   }
 
-  /// Each reactor has room for one more; what is on its way to one counts as there.
-  @Test func noMoreSocketsAreGivenOutThanThereIsRoomFor() throws {
+  /// A socket in flight to a reactor counts toward that reactor's capacity.
+  @Test func socketAssignmentRespectsEachReactorsCapacity() throws {
     let group = try ReactorGroup(count: 3)
     defer { group.free() }
     var given = [0, 0, 0]

@@ -4,8 +4,8 @@ import Testing
 
 /// Opening a log whose first entries are durable elsewhere.
 @Suite struct AppliedTests {
-  /// However much was applied: what is replayed is the end of the log, holds all that is wanted, and means the same.
-  @Test func restOfALog() throws {
+  /// For any applied index, the replay is a suffix of the log. It holds every later entry and gives the same state.
+  @Test func replayFromTheAppliedIndexKeepsEveryLaterEntry() throws {
     var (skipped, logs) = (0, 0)
     for seed in seeds(30) {
       let device = SimulatedLogDevice()
@@ -32,8 +32,8 @@ import Testing
     #expect(skipped > logs, "segments were skipped \(skipped) times in \(logs) logs")
   }
 
-  /// A segment that is not read may hold anything; it is given back with the first checkpoint. One that is read may not.
-  @Test func damageBelowTheAppliedEntry() throws {
+  /// A skipped segment may be corrupt, and the first checkpoint recycles it. A segment that is read must be intact.
+  @Test func corruptionInASegmentBelowTheAppliedIndexIsIgnored() throws {
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     for index in 1...40 as ClosedRange<UInt64> {
@@ -61,8 +61,8 @@ import Testing
     rest.close()
   }
 
-  /// A log to which nothing was added says so, and the next start need not look for more.
-  @Test func closedWithoutAWrite() throws {
+  /// A log without new records still gets a closing mark, so the next start need not search for more.
+  @Test func closingWithoutAWriteStillWritesTheClosingMark() throws {
     let device = SimulatedLogDevice()
     for _ in 0..<3 { try WAL.open(device: device, options: smallOptions()) { _ in }.close() }
     let last = try #require(device.fileNames.last { $0.hasSuffix(".wal") })
@@ -73,8 +73,8 @@ import Testing
     #expect(mark)
   }
 
-  /// The search for groups behind a bad place jumps over holes, and never over a group.
-  @Test func aHoleHidesNothing() throws {
+  /// The search for groups after a corrupt place skips holes, but never a group.
+  @Test func aFileHoleDoesNotHideALostGroup() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     for length in [1 << 20, 3 << 20] {
@@ -89,7 +89,7 @@ import Testing
       let image = device.crashImage { _ in true }
       let segment = try #require(image.fileNames.first { $0.hasSuffix(".wal") })
       var bytes = try #require(image.contents(segment))
-      // The second group is lost with all its blocks; the third knows that it was durable.
+      // The second group is lost with all its blocks. The third records that the second was durable.
       let spans = 2 * blockSize..<2 * blockSize + roundUp(length, blockSize)
       bytes.replaceSubrange(spans, with: repeatElement(0, count: spans.count))
       image.overwrite(segment, bytes)

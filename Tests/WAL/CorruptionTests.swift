@@ -2,8 +2,8 @@ import Testing
 
 @testable import NeedletailWAL
 
-/// Damage to acknowledged bytes: found and named, or told to be a torn tail where nothing can tell; never a trap, never
-/// a silent loss.
+/// Corruption of acknowledged bytes is detected and located, or reported as a torn tail where the two are
+/// indistinguishable. It never causes a trap or a silent loss.
 @Suite struct CorruptionTests {
   /// A log of three segments; with `clean` it was closed.
   private func build(clean: Bool, segments: Int = 3) throws -> (SimulatedLogDevice, [Entry], WALOptions) {
@@ -41,7 +41,7 @@ import Testing
 
   /// One bit of every byte in use, in every segment, flipped.
   @Test(arguments: [true, false])
-  func everyByte(_ clean: Bool) throws {
+  func aBitFlipInAnyByteNeverLosesEntriesSilently(_ clean: Bool) throws {
     let (device, entries, options) = try build(clean: clean)
     let names = device.fileNames.filter { $0.hasSuffix(".wal") }
     var random = SeededGenerator(7)
@@ -87,8 +87,8 @@ import Testing
     #expect(torn > 50)
   }
 
-  /// The error names file, offset, index and term of a record in the middle, and how far the log had come.
-  @Test func middleRecordIsNamed() throws {
+  /// The error names the file, offset, index and term of a record in the middle, and the log's last index and term.
+  @Test func aCorruptionErrorNamesTheFileOffsetIndexAndTerm() throws {
     let (device, entries, options) = try build(clean: false)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -115,8 +115,8 @@ import Testing
     #expect(place.index == 2 && place.term == 0 && place.reason.contains("header"))
   }
 
-  /// The same damage within the last segment, told by the durable position alone.
-  @Test func durablePositionTells() throws {
+  /// The same corruption within the last segment, where only the durable position reveals it.
+  @Test func theDurablePositionDistinguishesCorruptionFromATornTail() throws {
     let (device, _, options) = try build(clean: true, segments: 1)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -128,8 +128,8 @@ import Testing
     }
   }
 
-  /// The torn tail is kept aside, cut for good, and reported.
-  @Test func tornTailIsKeptAside() throws {
+  /// The torn tail is copied aside, truncated permanently, and reported.
+  @Test func aTornTailIsCopiedAsideAndTruncated() throws {
     let (device, entries, options) = try build(clean: false, segments: 1)
     let name = segmentName(1)
     let bytes = try #require(device.contents(name))
@@ -144,7 +144,7 @@ import Testing
     #expect(torn.copy == "torn-0000000000000001-\(last)")
     #expect(device.contents(torn.copy) == Array(damaged[last..<last + 4096]))
     #expect(found.log.entries == Array(entries.dropLast(3)))
-    // On a full disk there is a spare to go on in, and no room for the copy.
+    // A full disk has a spare segment to continue in, but no free space for the copy.
     let full = device.crashImage { _ in true }
     full.lose(torn.copy)
     full.lose(segmentName(2))
@@ -156,14 +156,15 @@ import Testing
     keepsSpare.spareSegments = 1
     let tight = try replay(full, keepsSpare)
     #expect(tight.log == found.log && tight.report.torn?.copy == "")
-    // The same bytes become whole again (a late write, a copy put back): they stay cut.
+    // If the same bytes become intact again, by a late write or a restored copy, they stay truncated.
     device.overwrite(name, bytes)
     let again = try replay(device, options)
     #expect(again.log.entries == found.log.entries && again.report.torn == nil)
   }
 
-  /// After a clean stop the empty rest of the last segment needs no look; after a crash it does, unless it is a hole.
-  @Test func cleanStartReadsLittle() throws {
+  /// After a clean stop, recovery skips the empty rest of the last segment. After a crash it reads the rest, unless
+  /// that is a hole.
+  @Test func recoverySkipsTheEmptyTailAfterACleanCloseOrInAHole() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     options.groupSize = 8 << 10
@@ -182,7 +183,7 @@ import Testing
     }
   }
 
-  @Test func wholeSegmentsGone() throws {
+  @Test func aMissingOrTruncatedSegmentFailsRecovery() throws {
     let (device, _, options) = try build(clean: true)
     device.lose(segmentName(2))
     #expect(throws: WALError.missingSegment(generation: 2, successor: 3)) { try replay(device, options) }
@@ -194,7 +195,7 @@ import Testing
     #expect(throws: WALError.self) { try replay(shorter, options) }
   }
 
-  @Test func anotherStoreAndAnotherVersion() throws {
+  @Test func segmentsOfAnotherStoreOrVersionAreRejected() throws {
     var (device, _, options) = try build(clean: true)
     options.storeID = StoreID(high: 1, low: 2)
     #expect(throws: WALError.foreignSegment(file: segmentName(1))) { try replay(device, options) }
@@ -222,8 +223,8 @@ import Testing
     #expect(throws: WALError.unsupportedVersion(file: segmentName(1), version: 9)) { try replay(device, own.2) }
   }
 
-  /// Sizes that no log is made with, though every checksum holds: nothing is computed with them.
-  @Test func impossibleSizes() throws {
+  /// No log is created with these sizes. They are rejected before any use, although every checksum is valid.
+  @Test func impossibleSegmentSizesAreReportedAsCorruption() throws {
     for size in [0, 4096, 1 << 30 + 4096, UInt64.max - 4095, .max] {
       let (device, _, options) = try build(clean: false)
       var bytes = try #require(device.contents(segmentName(1)))
@@ -250,9 +251,9 @@ import Testing
     return bytes
   }
 
-  /// A repair cuts a corrupt log at the bad place, keeps the rest under other names, and the log goes on; a crash at any
-  /// point of the repair leaves a log that can be repaired to the same end.
-  @Test func repair() throws {
+  /// A repair truncates a corrupt log at the corruption and keeps the rest under other names. The log then continues.
+  /// After a crash at any point of the repair, another repair gives the same result.
+  @Test func aRepairTruncatesAtTheCorruptionAndIsCrashSafe() throws {
     let (device, entries, plain) = try build(clean: true)
     var options = plain
     options.repairs = true
@@ -279,20 +280,20 @@ import Testing
     #expect(point > 15)
   }
 
-  /// Many lives between two checkpoints take little room.
-  @Test func reopeningTakesLittleRoom() throws {
+  /// Many restarts between two checkpoints use little disk space.
+  @Test func repeatedReopeningUsesLittleDiskSpace() throws {
     let (device, entries, options) = try build(clean: true)
     for _ in 0..<20 { #expect(try replay(device, options).log.entries == entries) }
     let total = device.fileNames.reduce(0) { $0 + (device.contents($1)?.count ?? 0) }
     #expect(total < 4 * options.segmentSize + 20 * 2 * 4096)
-    // A file that lost its end by other hands is not taken for one of those.
+    // A segment that was truncated from outside is not mistaken for one that a restart shortened.
     let last = try #require(device.fileNames.last { $0.hasSuffix(".wal") })
     device.overwrite(last, Array(try #require(device.contents(last)).prefix(8192)))
     #expect(throws: WALError.self) { try replay(device, options) }
   }
 
   /// Garbage of every kind in place of a segment: typed errors, bounded memory.
-  @Test func garbage() throws {
+  @Test func aGarbledSegmentGivesAnErrorOrAPrefixOfTheLog() throws {
     let (device, entries, options) = try build(clean: true)
     var random = SeededGenerator(99)
     let names = device.fileNames.filter { $0.hasSuffix(".wal") }
@@ -306,7 +307,7 @@ import Testing
         let start = random.below(bytes.count)
         for i in start..<min(start + random.below(5000), bytes.count) { bytes[i] = UInt8(random.below(256)) }
       case 2:
-        // Lengths and counts, with checksums made right again: fields that lie.
+        // False lengths and counts, with recomputed checksums.
         let block = 4096 * (1 + random.below(2))
         relabel(&bytes, block, [24, 28][random.below(2)], UInt32(truncatingIfNeeded: random.next()), name, options)
       default: bytes.removeLast(random.below(bytes.count))
@@ -318,10 +319,10 @@ import Testing
     }
   }
 
-  /// Fields of the last group that lie under sound checksums: no torn write makes those, so they are no torn tail, though no
-  /// later group vouches for the place. A repair cuts nothing that it replays.
+  /// The last group has false fields under valid checksums. No torn write produces those, so they are not a torn tail,
+  /// although no later group proves the place durable. A repair truncates nothing that it replays.
   @Test(arguments: zip([24, 24, 24, 28, 28, 64], [98, 240, 4000, 1, 9, 77] as [UInt32]))
-  func partsThatDoNotFit(_ field: Int, _ value: UInt32) throws {
+  func inconsistentGroupFieldsAreCorruptionAndNotATornTail(_ field: Int, _ value: UInt32) throws {
     let (device, entries, plain) = try build(clean: false, segments: 1)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -337,8 +338,8 @@ import Testing
     #expect(try replay(device, plain).log.entries == kept)
   }
 
-  /// Metadata that no segment's first block has room for: refused before a next segment is made.
-  @Test func metadataTooLarge() throws {
+  /// Metadata that does not fit in a segment's first block is rejected before the next segment is created.
+  @Test func oversizedMetadataIsReportedAsCorruption() throws {
     var options = smallOptions()
     options.segmentSize = 16 << 10
     let device = SimulatedLogDevice()

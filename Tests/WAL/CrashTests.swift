@@ -4,12 +4,12 @@ import Testing
 
 /// Power cuts at every operation of the simulated disk.
 @Suite struct CrashTests {
-  /// What the power cut leaves of each write that was not durable.
+  /// The outcome of a power cut for each write that was not durable.
   enum Fate: CaseIterable { case whole, torn, nothing }
 
   /// Every operation × every combination of whole, torn and lost groups.
   @Test(arguments: seeds(3))
-  func everyOperation(_ seed: UInt64) throws {
+  func aPowerCutAtAnyOperationKeepsAcknowledgedRecords(_ seed: UInt64) throws {
     var options = smallOptions()
     options.segmentSize = 64 << 10
     var images = 0
@@ -53,7 +53,7 @@ import Testing
   }
 
   /// A second power cut at every operation of the recovery from the first.
-  @Test func duringRecovery() throws {
+  @Test func aPowerCutDuringRecoveryRecoversTheSameLog() throws {
     for seed in 10...15 as ClosedRange<UInt64> {
       let random = SharedRandom(seed)
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
@@ -83,22 +83,22 @@ import Testing
     }
   }
 
-  /// A killed process leaves bytes in the page cache that are not durable. What the next process reads, it must sync
-  /// before it trusts it.
-  @Test func killThenPowerCut() throws {
+  /// A killed process leaves bytes in the page cache that are not durable. The next process must sync them before it
+  /// trusts them.
+  @Test func recordsRecoveredAfterAKillSurviveAPowerCut() throws {
     for seed in 20..<40 as Range<UInt64> {
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
       _ = run(driver, steps: 50, cutAt: 25 + Int(seed))
       driver.device.killProcess()
-      // Everything the second process recovers it may act on: none of it may go.
+      // The second process may act on everything that it recovers, so none of it may be lost.
       let seen = try replay(driver.device, smallOptions())
       let image = driver.device.crashImage { _ in false }
       #expect(try replay(image, smallOptions()).log == seen.log, "seed \(seed)")
     }
   }
 
-  /// Several lives in a row, with random crashes between.
-  @Test func manyLives() throws {
+  /// Several incarnations in a row, with random crashes between them.
+  @Test func manyLivesWithRandomCrashesKeepAcknowledgedRecords() throws {
     for seed in seeds(30) { try live(seed) }
   }
 
@@ -132,8 +132,8 @@ import Testing
     }
   }
 
-  /// Of the writes that were not durable every second one is there, whole, behind one that is not.
-  @Test func everySecondWriteIsLost() throws {
+  /// Every second write that was not durable survives intact, after one that is lost.
+  @Test func losingEverySecondUnsyncedWriteRecoversAValidPrefix() throws {
     for seed in 1..<40 as Range<UInt64> {
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
       _ = run(driver, steps: 60, cutAt: 40 + Int(seed))

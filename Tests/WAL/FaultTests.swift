@@ -6,9 +6,9 @@ import Testing
 @Suite struct FaultTests {
   private static let faults: [SimulatedLogDevice.Fault] = [.error(5), .error(28), .short]
 
-  /// Whatever fails, it fails for good, with one error; and reopened the log holds all that was acknowledged.
+  /// A failure is latched and always gives the same error. The reopened log holds every acknowledged record.
   @Test(arguments: faults)
-  func everyOperation(_ fault: SimulatedLogDevice.Fault) throws {
+  func aFaultAtAnyOperationKeepsAcknowledgedRecords(_ fault: SimulatedLogDevice.Fault) throws {
     var point = 0
     var latched = 0
     var retried = 0
@@ -42,7 +42,7 @@ import Testing
         driver.model.prefix(of: found.log, last: found.report.last) != nil,
         "\(fault) at operation \(point): \(found.report), thrown \(String(describing: thrown))")
     }
-    // Of a write that found no room, or too little, the same bytes are written again.
+    // A write that found too little free space is repeated with the same bytes.
     #expect(latched > (fault == .error(5) ? 20 : 5))
     if fault == .error(28) { #expect(retried > 0) }
   }
@@ -71,8 +71,8 @@ import Testing
     #expect(throws: error) { try wal.submit() }
   }
 
-  /// The disk fills up: the log says so, keeps what it has, and goes on once there is room.
-  @Test func fullDisk() throws {
+  /// When the disk fills up, the log reports that and keeps its records. It continues once there is free space.
+  @Test func aFullDiskRejectsWritesUntilSpaceIsFreed() throws {
     let device = SimulatedLogDevice()
     device.capacity = 100 << 10
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
@@ -104,9 +104,9 @@ import Testing
     #expect(found.report.last.index == index && found.log.entries.count == Int(index))
   }
 
-  /// A disk that copies on write, full now and then: what was refused is written again, in its place and its order. Power
-  /// cuts between leave what they may always leave.
-  @Test func refusedWrites() throws {
+  /// A copy-on-write disk is full at random times. Rejected writes are repeated at the same place and in order. A power
+  /// cut in between leaves a legal prefix, as always.
+  @Test func writesRejectedByAFullDiskAreRetriedInOrder() throws {
     var refusals = 0
     for seed in 1...40 as ClosedRange<UInt64> {
       let device = SimulatedLogDevice()
@@ -132,9 +132,9 @@ import Testing
     #expect(refusals > 100)
   }
 
-  /// What a killed process left is read on a disk without room for another segment, and goes on when there is room. Crashes
-  /// meanwhile change nothing.
-  @Test(arguments: [false, true]) func startsOnAFullDisk(_ rejectsWrites: Bool) throws {
+  /// The log of a killed process is read on a disk without space for another segment, and continues once there is
+  /// space. Crashes meanwhile change nothing.
+  @Test(arguments: [false, true]) func aCrashedLogOpensOnAFullDisk(_ rejectsWrites: Bool) throws {
     var options = smallOptions()
     options.spareSegments = 0
     for seed in 1...20 as ClosedRange<UInt64> {
@@ -174,7 +174,7 @@ import Testing
   }
 
   /// Opening fails cleanly at every operation, and works afterwards.
-  @Test func everyOperationOfOpening() throws {
+  @Test func aFaultAtAnyOperationOfOpeningLeavesTheLogIntact() throws {
     let device = SimulatedLogDevice()
     let driver = Driver(device, smallOptions(), seed: 6)
     try driver.open()

@@ -45,7 +45,7 @@ struct Model {
     acknowledgedIndex = point.index
   }
 
-  /// The number of records that the recovered state is the meaning of; nil when it is none that is legal.
+  /// The number of records that produce the recovered state, or nil if that state is not legal.
   func prefix(of log: Collected, last recoveredLast: LogMark) -> Int? {
     var state = Collected()
     var last = LogMark()
@@ -63,7 +63,7 @@ struct Model {
     return nil
   }
 
-  /// After a crash: what was recovered is the log now, and durable.
+  /// After a crash, the recovered records become the log, and are durable.
   mutating func restart(at count: Int) {
     let kept = Array(records.prefix(count))
     records = []
@@ -76,7 +76,7 @@ struct Model {
   }
 }
 
-/// Drives a log over a simulated disk with random but legal calls, and keeps the model beside it.
+/// Drives a log over a simulated disk with random but legal calls, and keeps the model in step.
 final class Driver {
   let device: SimulatedLogDevice
   let options: WALOptions
@@ -158,6 +158,6 @@ final class Driver {
     try wal.recycle(through: index)
   }
 
-  /// Takes up after a crash.
+  /// Resumes after a crash.
   func recovered(_ count: Int) { model.restart(at: count) }
 }

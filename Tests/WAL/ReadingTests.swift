@@ -1,10 +1,10 @@
-// Entries read back from an open log, beside a plain list of them.
+// Compares the entries read back from an open log with a plain list.
 import NeedletailSimulator
 import NeedletailWAL
 import Testing
 
 @Suite struct ReadingTests {
-  @Test(arguments: seeds(3)) func whatIsReadIsThePresentLog(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func readsReturnCurrentEntriesAndNoSupersededOnes(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     var options = smallOptions()
     options.segmentSize = 2 << 20

@@ -19,9 +19,9 @@ import Testing
     return options
   }
 
-  /// A log that is written all the time, and given back as often, fills spares at its beginning only; and the first segment, whose
-  /// blocks were only reserved, is left as soon as there is a filled one.
-  @Test func steadyStateFillsNothing() throws {
+  /// A log that is written and recycled continuously fills spare segments only at the start. It leaves the first
+  /// segment, whose blocks were only reserved, as soon as a filled one exists.
+  @Test func aSteadilyRecycledLogFillsNoNewSpareSegments() throws {
     let device = SimulatedLogDevice()
     device.records = true
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
@@ -41,8 +41,9 @@ import Testing
     #expect(try replay(device, smallOptions()).report.last.index == 420)
   }
 
-  /// Only a prefix goes, superseded records count, and the newest hard state, marker and ids outlive their segments.
-  @Test func recycling() throws {
+  /// Only a prefix is recycled, and superseded records count. The newest hard state, marker and IDs outlive their
+  /// segments.
+  @Test func recyclingRemovesOnlyAPrefixAndKeepsTheLatestState() throws {
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     try wal.append(metadata: [1, 2, 3])
@@ -69,8 +70,8 @@ import Testing
     #expect(found.report.last == LogMark(index: 60, term: 2))
   }
 
-  /// Bytes of a segment's earlier life never come back.
-  @Test func staleBytesStayDead() throws {
+  /// Bytes from a segment's earlier use are never replayed.
+  @Test func staleBytesOfARecycledSegmentAreNeverReplayed() throws {
     let options = smallOptions()
     for count in 1...6 as ClosedRange<UInt64> {
       let device = SimulatedLogDevice()
@@ -80,7 +81,7 @@ import Testing
       try wal.recycle(through: 13)
       let spare = try #require(device.fileNames.last { $0.hasPrefix("spare-") })
       let old = try #require(device.contents(spare))
-      // The log goes on in that very file, with groups of the same shape.
+      // The log continues in that same file, with groups of the same shape.
       try write(wal, 14...13 + count)
       #expect(!device.fileNames.contains(spare))
       device.killProcess()
@@ -95,7 +96,7 @@ import Testing
   }
 
   /// A completion for (i, t1) never acknowledges (i, t2).
-  @Test func supersedingTakesAcknowledgementBack() throws {
+  @Test func supersedingAnEntryLowersTheDurableIndex() throws {
     let device = SimulatedLogDevice()
     device.isEager = { false }
     let wal = try WAL.open(device: device, options: oneSegment()) { _ in }
@@ -105,7 +106,7 @@ import Testing
     let second = try wal.submit()
     #expect(try wal.reap(wait: true) == DurablePoint(group: first, index: 4, term: 1))
     #expect(try wal.reap(wait: true) == DurablePoint(group: second, index: 5, term: 2))
-    // Superseding what is durable already takes it back at once.
+    // Superseding a durable entry lowers the durable index at once.
     try wal.append(Entry(index: 3, term: 3, payload: [3]))
     #expect(wal.durable == DurablePoint(group: second, index: 2, term: 1))
     #expect(wal.last == LogMark(index: 3, term: 3) && wal.term(at: 4) == nil && wal.term(at: 2) == 1)
@@ -113,8 +114,8 @@ import Testing
     #expect(try wal.reap(wait: true) == DurablePoint(group: third, index: 3, term: 3))
   }
 
-  /// Completions out of order acknowledge nothing before the prefix is whole.
-  @Test func prefixOnly() throws {
+  /// Completions out of order acknowledge nothing until the prefix is complete.
+  @Test func outOfOrderCompletionsAcknowledgeOnlyAPrefix() throws {
     let device = SimulatedLogDevice()
     device.chooseCompletion = { $0 - 1 }
     let wal = try WAL.open(device: device, options: oneSegment()) { _ in }
@@ -134,7 +135,7 @@ import Testing
     #expect(try wal.reap(wait: true).index == 4)
   }
 
-  @Test func largeRecordsAndLimits() throws {
+  @Test func oversizedRecordsAndIndexGapsAreRejectedWithoutFailingTheLog() throws {
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     let limit = wal.maximumPayload
@@ -155,7 +156,7 @@ import Testing
     #expect(try replay(device, smallOptions()).log.entries == entries)
   }
 
-  @Test func options() throws {
+  @Test func invalidOptionsAreRejected() throws {
     func options(_ change: (inout WALOptions) -> Void) -> WALOptions {
       var options = smallOptions()
       change(&options)
@@ -171,8 +172,8 @@ import Testing
     }
   }
 
-  /// A segment size changed between lives; segments keep theirs.
-  @Test func otherSegmentSize() throws {
+  /// The segment size changes between opens. Existing segments keep their size.
+  @Test func theSegmentSizeMayChangeBetweenOpens() throws {
     let device = SimulatedLogDevice()
     var options = smallOptions()
     var index: UInt64 = 0
@@ -188,7 +189,7 @@ import Testing
     #expect(try replay(device, options).report.last.index == index)
   }
 
-  @Test func errorsInWords() {
+  @Test func errorDescriptionsStateTheCause() {
     #expect(
       "\(WALError.system(operation: "fsync", file: "a.wal", code: 5))".contains("fsync of a.wal failed: Input/output"))
     #expect("\(WALError.noSpace(operation: "reserve", file: "b"))".contains("no space"))
@@ -196,7 +197,7 @@ import Testing
     #expect("\(WALError.missingSegment(generation: 2, successor: 3))".contains("0000000000000002.wal is missing"))
   }
 
-  @Test func replayMayRefuse() throws {
+  @Test func anErrorFromTheReplayCallbackFailsTheOpen() throws {
     struct Refusal: Error {}
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
@@ -207,7 +208,7 @@ import Testing
     }
   }
 
-  @Test func termRuns() {
+  @Test func termRunsFollowAppendsTruncationsAndSnapshots() {
     var runs = TermRuns(floor: LogMark(index: 10, term: 3))
     #expect(runs.last == LogMark(index: 10, term: 3) && runs.accepts(11) && !runs.accepts(12) && !runs.accepts(0))
     for index in 11...20 as ClosedRange<UInt64> { runs.append(LogMark(index: index, term: index < 15 ? 3 : 5)) }

@@ -24,7 +24,7 @@ extension WAL {
   }
 }
 
-/// Bytes that tell which entry they belong to.
+/// Bytes that identify their entry.
 func payload(_ index: UInt64, _ count: Int) -> [UInt8] {
   [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
     for i in 0..<count { buffer[i] = UInt8(truncatingIfNeeded: index &* 31 &+ UInt64(i) &* 7) }
@@ -41,7 +41,7 @@ func smallOptions() -> WALOptions {
   return options
 }
 
-/// Collects what a log replays, resolving superseded entries as a caller must.
+/// Collects the records that a log replays, and resolves superseded entries as a caller must.
 struct Collected: Equatable {
   var entries: [Entry] = []
   var hardState: HardState?

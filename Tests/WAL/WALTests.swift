@@ -8,7 +8,7 @@ import Testing
   static let paths: [WALOptions.Path] = ioMethods(fallback: .pwritev2, ioUring: .ioUring)
 
   @Test(arguments: paths, [true, false])
-  func roundTrip(_ path: WALOptions.Path, _ direct: Bool) throws {
+  func recordsInRealFilesAreReplayedAfterReopening(_ path: WALOptions.Path, _ direct: Bool) throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = path
@@ -48,7 +48,7 @@ import Testing
 
   /// Opened on one thread, run on another, which sleeps on the completion descriptor.
   @Test(arguments: paths)
-  func completionDescriptor(_ path: WALOptions.Path) throws {
+  func theCompletionDescriptorSignalsFinishedWrites(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = path
@@ -89,7 +89,7 @@ import Testing
 
   /// The helper thread fills and retires while the log thread writes; the directory stays small.
   @Test(arguments: paths)
-  func recyclingInTheBackground(_ path: WALOptions.Path) throws {
+  func backgroundRecyclingKeepsTheDirectorySmall(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = path
@@ -115,7 +115,7 @@ import Testing
   }
 
   /// Memory file systems and odd directories.
-  @Test func otherPlaces() throws {
+  @Test func aLogOpensOnTmpfsAndReportsInvalidDirectories() throws {
     try withDirectory(in: "/dev/shm") { directory in
       let wal = try WAL.open(directory: directory, options: smallOptions()) { _ in }
       try wal.append(Entry(index: 1, term: 1, payload: [1, 2, 3]))
@@ -133,8 +133,8 @@ import Testing
     }
   }
 
-  /// A page of damage in a real file is found and named.
-  @Test func realDamage() throws {
+  /// Corruption of a page in a real file is detected and located.
+  @Test func corruptionInARealFileIsReportedWithItsPosition() throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = .pwritev2

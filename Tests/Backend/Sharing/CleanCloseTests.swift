@@ -24,28 +24,28 @@ struct CleanCloseTests {
     range = try fixture.rangeOfNextWrite()
   }
 
-  @Test func aCleanCloseKeepsTheRange() throws {
+  @Test func aCleanCloseKeepsTheTransactionRange() throws {
     for _ in 0..<3 { #expect(try fixture.rangeOfNextWrite() == range) }
     #expect(try fixture.turnTaker().generation == 1)
     let pin = try Pinned(fixture.reader())
     #expect(try fixture.rangeOfNextWrite() == range && pin.generation == 1)
   }
 
-  @Test(arguments: [true, false]) func aCrashBeginsANewRange(takesTurns: Bool) throws {
+  @Test(arguments: [true, false]) func aCrashBeginsANewTransactionRange(takesTurns: Bool) throws {
     let database = try fixture.open { $0.takesTurns = takesTurns }
     try database.write(generations: 2...2)
     #expect(database.lives == range + (takesTurns ? 0 : 1))
     #expect(try fixture.copy().rangeOfNextWrite() == database.lives + 1)
   }
 
-  @Test func onlyTheLastParticipantMarksTheFile() throws {
+  @Test func onlyTheLastParticipantMarksTheFileAsClean() throws {
     let reader = try fixture.reader()
     #expect(try fixture.rangeOfNextWrite() == range)
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
     reader.close()
   }
 
-  @Test(arguments: 0...1) func anInvalidMetaPageBeginsANewRange(slot: Int) throws {
+  @Test(arguments: 0...1) func anInvalidMetaPageBeginsANewTransactionRange(slot: Int) throws {
     var bytes = try fixture.bytes
     bytes[4096 * slot + 100] ^= 1
     try Data(bytes).write(to: URL(filePath: fixture.path))

@@ -19,7 +19,7 @@ struct SharedFixture {
   func open(_ configure: (inout DatabaseOptions) -> Void = { _ in }) throws(DatabaseError) -> Database {
     var options = DatabaseOptions()
     options.pageSize = 512
-    // The tests of growth rely on a file that has room for several generations.
+    // The tests of growth rely on a file that has capacity for several generations.
     options.reservesAhead = true
     configure(&options)
     return try Database.open(path, options)

@@ -1,4 +1,4 @@
-// Who may open a shared file beside whom, and which format the file has meanwhile.
+// Which opens of a shared file may coexist, and which format the file has meanwhile.
 
 import Glibc
 import Testing
@@ -26,7 +26,7 @@ struct SharedOpeningTests {
     return try Database(store: database, path: fixture.path, options: options)
   }
 
-  @Test func unsharedOpensCreateNoFile() throws {
+  @Test func unsharedOpensCreateNoSharedMemoryFile() throws {
     let reader = try fixture.open { $0.readOnly = true }
     #expect(throws: inUse) { try fixture.writer() }
     reader.close()
@@ -34,7 +34,7 @@ struct SharedOpeningTests {
     #expect(access(fixture.path + "-shm", F_OK) != 0)
   }
 
-  @Test func exclusion() throws {
+  @Test func incompatibleOpenModesExcludeEachOther() throws {
     let writer = try fixture.writer()
     #expect(throws: inUse) { try fixture.writer() }
     #expect(throws: inUse) { try fixture.open() }
@@ -58,7 +58,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [2, 2])
   }
 
-  @Test func onlyWritersConvert() throws {
+  @Test func onlyWritersConvertTheFileFormat() throws {
     for expected: UInt8 in [1, 3] {
       let before = try fixture.bytes
       #expect(try fixture.reader().generation == 1)
@@ -71,7 +71,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1] && unshared.generation == 1)
   }
 
-  @Test func aWriterStartsBesideReadersOfAnUnconvertedFile() throws {
+  @Test func aWriterStartsWhileReadersHaveAnUnconvertedFileOpen() throws {
     let reader = try fixture.reader()
     let earlier = try earlierReader()
     var writer = try fixture.writer(crashes: true)
@@ -91,7 +91,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func theHoldForEarlierReleasesEnds() throws {
+  @Test func theHoldForEarlierReleasesEndsWhenTheReaderReadsAgain() throws {
     let reader = try fixture.reader()
     let writer = try fixture.writer()
     try writer.write(generations: 2...2)
@@ -103,12 +103,12 @@ struct SharedOpeningTests {
     #expect(FileLock.isInUse(fixture.path))
   }
 
-  @Test func anEarlierReaderAloneExcludesAWriter() throws {
+  @Test func aSoleReaderOfAnEarlierReleaseExcludesAWriter() throws {
     _ = try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func replacement() throws {
+  @Test func openHandlesReportAReplacedFile() throws {
     let (writer, reader) = (try fixture.writer(), try fixture.reader())
     let pinned = try Pinned(reader)
     try Database.open(fixture.path + ".next").write(generations: 7...7)
@@ -131,7 +131,7 @@ struct SharedOpeningTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test func aWriterNoticesItsReplacement() throws {
+  @Test func aWriterDetectsThatItsFileWasReplaced() throws {
     let writer = try fixture.writer()
     try Database.open(fixture.path + ".next").close()
     #expect(rename(fixture.path + ".next", fixture.path) == 0)
@@ -160,7 +160,7 @@ struct SharedOpeningTests {
     #expect(try readers.map { try $0.generation } == [2, 2])
   }
 
-  @Test func otherFilesAreLeftAlone() throws {
+  @Test func aForeignFileAtTheSharedMemoryPathIsNotOverwritten() throws {
     try Database.open(fixture.path + "-shm").write(generations: 5...5)
     #expect(throws: DatabaseError.self) { try fixture.writer() }
     #expect(try Database.open(fixture.path + "-shm").generation == 5)
@@ -182,7 +182,7 @@ struct SharedOpeningTests {
     #expect(try fixture.writer().hasFirstFormat)
   }
 
-  @Test func otherNames() throws {
+  @Test func aSymlinkJoinsASharedDatabaseAndAHardLinkIsRejected() throws {
     let writer = try fixture.writer()
     var options = DatabaseOptions()
     options.readOnly = true
@@ -197,7 +197,7 @@ struct SharedOpeningTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test func anUnknownLayout() throws {
+  @Test func aReaderRejectsAnUnknownSharedMemoryLayout() throws {
     let writer = try fixture.writer()
     writer.readers.participant?.memory[.layout].relaxed = 9
     #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 2)) { try fixture.reader() }
@@ -210,7 +210,7 @@ struct SharedOpeningTests {
     #expect(chmod(fixture.path, 0o664) == 0)
     try fixture.writer().close()
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o664)
-    // Write access for those who may read the database is kept, but only for them.
+    // Write access is kept only for users that may read the database.
     #expect(chmod(fixture.path, 0o640) == 0 && chmod(fixture.path + "-shm", 0o666) == 0)
     try fixture.writer().close()
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o660)

@@ -1,4 +1,4 @@
-// What readers see, and what they cost the writer, while it writes, restarts and changes the file's size.
+// The snapshots of readers, and their cost to the writer, while it writes, restarts and resizes the file.
 
 import Glibc
 import Synchronization
@@ -128,7 +128,7 @@ struct SharedReadingTests {
     #expect(try writer.check().isClean)
   }
 
-  @Test func growthAndShrinking() throws {
+  @Test func pinnedSnapshotsSurviveGrowthAndShrinking() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.open { ($0.readOnly, $0.reservation) = (true, 1) }
@@ -164,7 +164,7 @@ struct SharedReadingTests {
     #expect(try SharingReport(path: fixture.path)?.readers.first?.transactions.count == pins.count)
   }
 
-  @Test func slotsAreLimited() throws {
+  @Test func readersAreRejectedWhenAllSlotsAreTaken() throws {
     let writer = try fixture.writer()
     let reader = try fixture.reader()
     // Leaves the reader its first block and the last one.

@@ -1,6 +1,7 @@
 // The change of writer in the model: the end of a turn, and the three ways in which the next one begins.
 //
-// The turn's lock is the kernel's, so turns never overlap. A life that has handed over is "killed" to let the next one begin.
+// The turn's lock is the kernel's, so turns never overlap. An incarnation that has handed over is "killed" to let the
+// next one begin.
 
 extension SharingModel {
   /// What outlasts a turn.

@@ -48,7 +48,7 @@ enum SharingModel {
   enum Job: Equatable {
     case commit(tree: Int)
     case checkpoint, sweep
-    /// Ends a turn. It follows a checkpoint, and is the last job of its life.
+    /// Ends a turn. It follows a checkpoint, and is the last job of its incarnation.
     case handOver
   }
 
@@ -68,7 +68,7 @@ enum SharingModel {
     /// At most two. Readers of one block claim it in this order.
     var readers: [ReaderPlan]
     var reaches: Set<Event>
-    /// Whether the last life is another turn of the first one's process.
+    /// Whether the last incarnation is another turn of the first one's process.
     var firstWriterReturns = false
     var takesTurns: Bool { lives.contains { $0.contains(.handOver) } }
   }

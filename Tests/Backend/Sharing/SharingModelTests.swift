@@ -11,7 +11,7 @@ struct SharingModelTests {
   typealias Model = SharingModel
 
   @Test(arguments: Model.Scenario.all, Model.Ordering.allCases)
-  func invariantsHold(scenario: Model.Scenario, ordering: Model.Ordering) throws {
+  func sharingInvariantsHoldInEveryInterleaving(scenario: Model.Scenario, ordering: Model.Ordering) throws {
     let result = SharingExplorer(scenario, ordering)
     try #require(result.violation == nil, "\(result.trace)")
     #expect(scenario.reaches.subtracting(result.events) == [], "not reached in \(result.states) states")
@@ -27,7 +27,7 @@ struct SharingModelTests {
     (.alwaysResumed, .returningWriter),
   ]
 
-  @Test(arguments: mutants) func mutantIsCaught(mutant: Model.Mutant, scenario: Model.Scenario) {
+  @Test(arguments: mutants) func everySharingMutantViolatesAnInvariant(mutant: Model.Mutant, scenario: Model.Scenario) {
     for ordering in Model.Ordering.allCases {
       let result = SharingExplorer(scenario, ordering, mutant: mutant)
       #expect(result.violation != nil, "\(mutant) survives with \(ordering) buffers")

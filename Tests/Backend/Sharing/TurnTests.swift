@@ -107,7 +107,7 @@ extension Database {
     #expect(sizes.count == 1)
   }
 
-  @Test func aRequestSyncsAnotherWritersUpdates() throws {
+  @Test func requestingTheTurnSyncsAnotherWritersUpdates() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     try first.write(generations: 1...3)
@@ -173,7 +173,7 @@ extension Database {
     #expect(try fixture.generationAfterKill == 1)
   }
 
-  @Test func aWaitThatCannotEndIsAnError() throws {
+  @Test func aWaitForTheTurnThatWouldDeadlockIsAnError() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     let open = try first.beginWrite()
