@@ -22,7 +22,8 @@ from harness.servers import ROOT, environment, reserve_port
 from harness.testbed import wait_for
 
 PAGES = sorted(
-    ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"] + glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True))
+    page for pattern in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/Mutants/*.md")
+    for page in glob.glob(pattern, root_dir=ROOT, recursive=True))
 FLAGS_PAGE = "docs/reference/server-flags.md"
 # A page should take less than a minute. The rest is a margin for a busy machine.
 TIME_LIMIT_SECONDS = 600
@@ -351,7 +352,8 @@ def check_page_references(report, files):
     broken = [
         f"{path}: {found[0]}"
         for path in [*files, "Makefile", "Package.swift"] if not path.startswith("Tests/Released/")
-        for found in re.finditer(r"(?<![\w/.-])(docs/[\w/-]+\.md)(?:#([\w-]+))?", read(path)) if not is_target(*found.groups())
+        for found in re.finditer(r"(?<![\w/.-])((?:docs|Tests)/[\w/-]+\.md)(?:#([\w-]+))?", read(path))
+        if not is_target(*found.groups())
     ]
     report.check(not broken, "pages that the source names exist", "\n".join(broken))
 
