@@ -1,4 +1,4 @@
-"""Faults that etcd's clusters have had, by the numbers of its issues. docs/internals/testing.md says where the others are."""
+"""Faults that etcd's clusters have had, by the numbers of its issues. Tests/Guide/README.md says where the others are."""
 
 import argparse
 import os

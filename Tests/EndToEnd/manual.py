@@ -22,7 +22,8 @@ from harness.servers import ROOT, environment, reserve_port
 from harness.testbed import wait_for
 
 PAGES = sorted(
-    page for pattern in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/Mutants/*.md")
+    page for pattern in (
+        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/Guide/*.md", "Tests/Mutants/*.md")
     for page in glob.glob(pattern, root_dir=ROOT, recursive=True))
 FLAGS_PAGE = "docs/reference/server-flags.md"
 # A page should take less than a minute. The rest is a margin for a busy machine.
