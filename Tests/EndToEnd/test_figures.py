@@ -136,6 +136,14 @@ def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str
     assert done.returncode == 1 and message in done.stderr, done.stderr
 
 
+def test_caption_names_only_a_machine_that_differs_from_the_common_one(checkout: Path) -> None:
+    replace(checkout / "docs/performance.md", "figure: gets", "figure: machine")
+    replace(checkout / "perf/results/puts.jsonl", '"cores":2', '"cores":4')
+    assert figures(checkout, "--render").returncode == 0
+    assert "\nCommit 0123456. CPU, 2 cores, Linux 6.1.\n" in (checkout / "docs/performance.md").read_text()
+    assert "`puts`: Commit 0123456. CPU, 4 cores, Linux 6.1." in (checkout / "README.md").read_text()
+
+
 def test_accepted_measurement_is_stored_although_another_fails(checkout: Path) -> None:
     done = measure(checkout, "puts,gets", rate=2000, foreign_cpu=0.11)
     assert done.returncode == 1 and "not stored: puts" in done.stderr
@@ -144,7 +152,7 @@ def test_accepted_measurement_is_stored_although_another_fails(checkout: Path) -
     done = measure(checkout, rate=2000)
     assert done.returncode == 0, done.stderr
     text = (checkout / "README.md").read_text()
-    assert "| 2.00 k (2.00 µs) |" in text and "`puts`: Commit 0123456. CPU, 2 cores, Linux 6.1. etcd 30.10.1." in text
+    assert "| 2.00 k (2.00 µs) |" in text and "`puts`: etcd 30.10.1." in text
     assert figures(checkout, "--check").returncode == 0
 
 

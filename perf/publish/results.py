@@ -140,12 +140,24 @@ def version(header: Row, label: str) -> str:
     return found[0] if found else ""
 
 
-def origin(header: Row) -> str:
-    """The commit and the machine."""
+def machine(header: Row) -> list[str]:
     # Without findmnt, the type is that of statfs, which has one for ext2, ext3 and ext4.
     filesystem = header.get("filesystem", "").replace("ext2/ext3", "ext2/3/4")
-    machine = distinct([header["cpu"], f"{header['cores']} cores", "Linux " + header["kernel"].split("-")[0], filesystem])
-    return f"Commit {header['commit'][:7]}. {', '.join(machine)}."
+    return distinct([header["cpu"], f"{header['cores']} cores", "Linux " + header["kernel"].split("-")[0], filesystem])
+
+
+def origin(header: Row) -> str:
+    """The commit and the machine."""
+    return f"Commit {header['commit'][:7]}. {', '.join(machine(header))}."
+
+
+def has_common_origin(header: Row) -> bool:
+    """Whether the picture's caption and the figure `machine` already state this commit and machine."""
+    try:
+        common = load(PICTURED)[0]["header"]
+    except Unpublishable:
+        return False
+    return header["commit"] == common["commit"] and set(machine(header)) <= set(machine(common))
 
 
 def conditions(rows: list[Row]) -> str:
@@ -154,11 +166,12 @@ def conditions(rows: list[Row]) -> str:
 
 
 def sentences(rows: list[Row]) -> str:
-    facts = [origin(rows[0]["header"])]
+    header = rows[0]["header"]
+    facts = [origin(header)] if rows[0]["file"] == PICTURED or not has_common_origin(header) else []
     if versions := distinct(f"{title} {row['version']}" for name, title in PEERS.items() for row in rows
                             if row["version"] and (row.get("server") or row["engine"]).startswith(name)):
         facts.append(", ".join(versions) + ".")
-    if python := rows[0]["header"].get("python"):
+    if python := header.get("python"):
         facts.append(f"CPython {python}.")
     if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put")) == 1:
         facts.append(f"{levels[0].capitalize()} reads.")

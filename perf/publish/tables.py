@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from statistics import median
 
-from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, is_saturated, load, percentile, where
+from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, is_saturated, load, origin, percentile, where
 
 Cell = Callable[[list[Row]], str]
 # The titles of columns, in their order. Other labels follow as they are.
@@ -190,7 +190,7 @@ def thresholds() -> str:
 
 
 FIGURES: dict[str, Callable[[], str]] = {
-    "latency": picture,
+    "latency": picture, "machine": lambda: origin(load(PICTURED)[0]["header"]),
     **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     **{name: partial(engines, name) for name in ("engine", "engine-writes")},
