@@ -1,5 +1,5 @@
 // Deliberate bugs, enabled one at a time to verify that a test detects them. They require the package trait `Mutants`.
-// Without it, `mutant` is constant false and its branches are compiled out. docs/internals/raft-mutants.md lists the
+// Without it, `mutant` is constant false and its branches are compiled out. Tests/Mutants/raft.md lists the
 // test that catches each.
 
 #if Mutants

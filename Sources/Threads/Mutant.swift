@@ -1,6 +1,6 @@
 // Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
 // trait `Mutants`. Otherwise `mutant` is the constant false, and its branches are optimized away.
-// docs/internals/raft-mutants.md lists what detects each.
+// Tests/Mutants/raft.md lists what detects each.
 
 #if Mutants
   import Glibc

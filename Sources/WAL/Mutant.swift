@@ -1,6 +1,6 @@
 // Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
 // trait `Mutants`. Without it, `mutant` is constant false and its branches are optimized away.
-// docs/internals/raft-mutants.md lists the test that catches each.
+// Tests/Mutants/raft.md lists the test that catches each.
 
 #if Mutants
   import Glibc

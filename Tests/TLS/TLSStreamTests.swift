@@ -91,8 +91,7 @@ private struct Pair {
 private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.look() { true } else { false } }
 
 @Suite struct TLSStreamTests {
-  @Test("What goes in comes out, however it is cut")
-  func dataRoundTripsHoweverRecordsAreSplit() throws {
+  @Test func dataRoundTripsHoweverRecordsAreSplit() throws {
     var random = SeededGenerator(23)
     let (client, server) = (try makeClient(), try makeServer())
     for round in 0..<20 {
@@ -142,8 +141,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     }
   }
 
-  @Test("Revoked certificates, also those above, and names that are not allowed")
-  func revokedCertificatesAndDisallowedNamesAreRejected() throws {
+  @Test func revokedCertificatesAndDisallowedNamesAreRejected() throws {
     func refusal(_ name: String, _ adjust: (inout TLSOptions) throws -> Void) throws -> (String?, String?) {
       let server = try makeServer {
         $0.trusted = try file("ca.pem")
@@ -167,8 +165,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(try refusal("alice") { $0.hosts = ["alice"] }.0 == "client certificate authentication failed")
   }
 
-  @Test("A client that is told whom to reach takes nobody else")
-  func theClientVerifiesTheServersNameAndCA() throws {
+  @Test func theClientVerifiesTheServersNameAndCA() throws {
     func refusal(_ server: String, _ name: String = "localhost", _ trusted: String = "ca.pem") throws -> String? {
       var pair = try Pair(try makeClient { $0.trusted = try file(trusted) }, try makeServer(server), name: name)
       pair.run()
@@ -185,8 +182,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(pair.client.isOpen)
   }
 
-  @Test("No common version, cipher suite or protocol")
-  func aHandshakeFailsWithoutACommonVersionCipherOrProtocol() throws {
+  @Test func aHandshakeFailsWithoutACommonVersionCipherOrProtocol() throws {
     func refusal(
       _ client: TLSPolicy, _ server: TLSPolicy, offers: [String] = ["h2"]
     ) throws -> (String?, String?) {
@@ -207,8 +203,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(try refusal(try makeClient(), try makeServer(), offers: []) == (nil, nil))
   }
 
-  @Test("Garbage in place of anything is a failure, and nothing else")
-  func corruptHandshakeBytesFailWithoutATrap() throws {
+  @Test func corruptHandshakeBytesFailWithoutATrap() throws {
     var random = SeededGenerator(5)
     let (client, server) = (
       try makeClient("alice"),
@@ -235,8 +230,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(broken > 100)
   }
 
-  @Test("Files that can't be used are named, with the reason")
-  func unusableFilesAreReportedWithTheReason() throws {
+  @Test func unusableFilesAreReportedWithTheReason() throws {
     let folder = try TemporaryDirectory()
     func refusal(_ adjust: (inout TLSOptions) throws -> Void) -> String? {
       do { _ = try makeServer("server", adjust) } catch let error as TLSFileError { return error.description } catch {
@@ -263,8 +257,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(refusal { _ in } == nil)
   }
 
-  @Test("Changed files make a new policy when they fit; until then the old one stays")
-  func certificatesReloadOnlyOnceTheKeyMatches() throws {
+  @Test func certificatesReloadOnlyOnceTheKeyMatches() throws {
     let folder = try TemporaryDirectory()
     func put(_ name: String, _ ending: String) throws {
       let text = try String(contentsOfFile: try Certificates.path("\(name).\(ending)"), encoding: .utf8)
@@ -291,8 +284,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(endpoint.policy !== first)
   }
 
-  @Test("Certificates that a server makes are used again, and are for its hosts")
-  func selfSignedCertificatesAreReusedAndCoverTheirHosts() throws {
+  @Test func selfSignedCertificatesAreReusedAndCoverTheirHosts() throws {
     let folder = try TemporaryDirectory()
     func files(years: Int = 1) throws -> TLSPolicy {
       let made = try SelfSigned.files(

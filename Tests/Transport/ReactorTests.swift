@@ -10,7 +10,7 @@ import Testing
 struct ReactorTests {
   static let kinds = reactorKinds
 
-  @Test("A pipeline of requests is answered in order, whatever its cuts", arguments: kinds)
+  @Test(arguments: kinds)
   func pipelinedResponsesKeepTheirOrderAtEverySplit(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -29,7 +29,7 @@ struct ReactorTests {
     #expect(try socket.receive(exactly: expected.count) == expected)
   }
 
-  @Test("A request of a megabyte arrives whole", arguments: kinds)
+  @Test(arguments: kinds)
   func aLargeRequestArrivesIntact(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -42,7 +42,7 @@ struct ReactorTests {
     #expect(try socket.frame() == [UInt8(ascii: "E")] + payload)
   }
 
-  @Test("A malformed request gets its error text, then the end, even with unread bytes behind it", arguments: kinds)
+  @Test(arguments: kinds)
   func aMalformedRequestGetsAnErrorBeforeTheClose(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -53,7 +53,7 @@ struct ReactorTests {
     #expect(answer == request("E", "ok") + Array("bad frame".utf8))
   }
 
-  @Test("A peer that ends its stream after its requests gets all answers", arguments: kinds)
+  @Test(arguments: kinds)
   func aHalfClosedConnectionGetsAllResponses(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -64,7 +64,7 @@ struct ReactorTests {
     #expect(eventually { server.connections() == 0 })
   }
 
-  @Test("A stream that ends within a request is told so", arguments: kinds)
+  @Test(arguments: kinds)
   func aTruncatedRequestIsReportedToTheClient(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -74,7 +74,7 @@ struct ReactorTests {
     #expect(try socket.receiveToEnd() == request("E", "whole") + Array("abandoned: truncated".utf8))
   }
 
-  @Test("Answers from another thread come in the order they were posted", arguments: kinds)
+  @Test(arguments: kinds)
   func deferredResponsesKeepTheirOrder(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -85,7 +85,7 @@ struct ReactorTests {
     #expect(try socket.receive(exactly: expected.count) == expected)
   }
 
-  @Test("An answer for a connection that has gone is dropped", arguments: kinds)
+  @Test(arguments: kinds)
   func aResponseForAClosedConnectionIsDropped(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
@@ -105,7 +105,7 @@ struct ReactorTests {
     #expect(try next.frame() == Array("Emine".utf8))
   }
 
-  @Test("A reader that does not read is not read from: memory stays bounded and nothing is lost", arguments: kinds)
+  @Test(arguments: kinds)
   func aSlowReaderCausesBackpressure(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
@@ -125,7 +125,7 @@ struct ReactorTests {
     #expect(server.counter(.pauses) > 1)
   }
 
-  @Test("Many connections over two reactors, each with its own pipeline", arguments: kinds)
+  @Test(arguments: kinds)
   func manyConnectionsAreSpreadEvenlyAndServed(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     // On a slow machine a reactor would be busy enough to move connections, and this test counts them.
@@ -147,7 +147,7 @@ struct ReactorTests {
     #expect(loads.reduce(0, +) == 500 && abs(loads[0] - loads[1]) <= 50, "\(loads)")
   }
 
-  @Test("Over the connection limit a client is told so", arguments: kinds)
+  @Test(arguments: kinds)
   func aClientOverTheConnectionLimitGetsAnError(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 4
@@ -168,7 +168,7 @@ struct ReactorTests {
     #expect(eventually { server.log.notices.contains(.connectionLimit(4)) })
   }
 
-  @Test("Beyond those who are told so, a connection is closed at once", arguments: kinds)
+  @Test(arguments: kinds)
   func connectionsOverTheRejectionLimitAreClosedAtOnce(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
@@ -184,7 +184,7 @@ struct ReactorTests {
     withExtendedLifetime(served) {}
   }
 
-  @Test("A connection that never says anything, or stops within a request, is given up", arguments: kinds)
+  @Test(arguments: kinds)
   func silentAndStalledConnectionsTimeOut(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .milliseconds(100)) { meter in
       var limits = ReactorLimits()
@@ -209,7 +209,7 @@ struct ReactorTests {
     }
   }
 
-  @Test("A peer that takes no answers is given up at last", arguments: kinds)
+  @Test(arguments: kinds)
   func aClientThatNeverReadsIsDisconnected(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.stall_ms = 300
@@ -221,7 +221,7 @@ struct ReactorTests {
     #expect(eventually { server.counter(.abandoned) == 1 && server.connections() == 0 })
   }
 
-  @Test("A stop answers what was taken, closes the rest and returns", arguments: kinds)
+  @Test(arguments: kinds)
   func aGracefulStopFinishesRequestsInFlight(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     let idle = try PlainSocket(server)
@@ -247,7 +247,7 @@ struct ReactorTests {
     #expect(throws: SocketError.self) { try PlainSocket(server.port) }
   }
 
-  @Test("What can't be finished in the stop's time is cut off", arguments: kinds)
+  @Test(arguments: kinds)
   func aStopDisconnectsUnfinishedRequestsAtItsDeadline(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     let socket = try PlainSocket(server)
@@ -259,7 +259,7 @@ struct ReactorTests {
     #expect(try socket.receiveToEnd() == [])
   }
 
-  @Test("Unix sockets work alike, and a stale socket file is replaced", arguments: kinds)
+  @Test(arguments: kinds)
   func aUnixListenerReplacesAStaleSocketFile(_ kind: ReactorKind) throws {
     let path = "/tmp/needletail-reactor-\(getpid()).sock"
     for _ in 0..<2 {

@@ -142,7 +142,7 @@ private final class SecureSocket {
 struct SecureReactorTests {
   static let kinds = reactorKinds
 
-  @Test("Requests are answered over TLS as they are without, however their bytes are cut", arguments: kinds)
+  @Test(arguments: kinds)
   func pipelinedTLSRequestsAreServedAtAnySplit(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
@@ -162,7 +162,7 @@ struct SecureReactorTests {
     #expect(server.refusals.isEmpty)
   }
 
-  @Test("Chunks that are decrypted before their turn keep their order", arguments: kinds, seeds(2))
+  @Test(arguments: kinds, seeds(2))
   func chunksDecryptedInOneBatchKeepTheirOrder(_ kind: ReactorKind, seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let server = try SecureServer(kind)
@@ -186,7 +186,7 @@ struct SecureReactorTests {
     #expect(server.refusals.isEmpty)
   }
 
-  @Test("A megabyte each way, from many at once over two reactors", arguments: kinds)
+  @Test(arguments: kinds)
   func largeTLSMessagesArriveIntact(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind, reactors: 2)
     defer { server.stop() }
@@ -204,7 +204,7 @@ struct SecureReactorTests {
     withExtendedLifetime(sockets) { #expect(server.echo.connections() == 10) }
   }
 
-  @Test("The first requests may come with the last of the handshake, however many they are", arguments: kinds)
+  @Test(arguments: kinds)
   func requestsSentRightAfterTheHandshakeAreServed(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
@@ -218,7 +218,7 @@ struct SecureReactorTests {
     }
   }
 
-  @Test("Both sides say when they have said all; what breaks off without is no end", arguments: kinds)
+  @Test(arguments: kinds)
   func theServerSendsCloseNotifyAfterItsLastResponse(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
@@ -236,7 +236,7 @@ struct SecureReactorTests {
     #expect(eventually { server.echo.connections() == 0 })
   }
 
-  @Test("A reader that does not read is not read from", arguments: kinds)
+  @Test(arguments: kinds)
   func aSlowTLSReaderCausesBackpressure(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
@@ -251,7 +251,7 @@ struct SecureReactorTests {
     for _ in 0..<count { #expect(try socket.receive(exactly: (64 << 10) + 5).count == (64 << 10) + 5) }
   }
 
-  @Test("Who is not let in is told why, and so is the log", arguments: kinds)
+  @Test(arguments: kinds)
   func aRejectedHandshakeIsReportedToTheClientAndTheLog(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind) {
       $0.trusted = try file("ca.pem")
@@ -283,7 +283,7 @@ struct SecureReactorTests {
     #expect(server.refusals.contains("tls: first record does not look like a TLS handshake"))
   }
 
-  @Test("One address for both", arguments: kinds)
+  @Test(arguments: kinds)
   func oneListenerServesPlaintextAndTLS(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind, allowsPlaintext: true)
     defer { server.stop() }
@@ -296,7 +296,7 @@ struct SecureReactorTests {
     }
   }
 
-  @Test("Handshakes left half done are given up in time, and hold up nobody elsewhere", arguments: kinds)
+  @Test(arguments: kinds)
   func unfinishedHandshakesTimeOutWithoutBlockingOthers(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
       var limits = ReactorLimits()
@@ -333,7 +333,7 @@ struct SecureReactorTests {
     }
   }
 
-  @Test("A certificate that is revoked ends its connections", arguments: kinds)
+  @Test(arguments: kinds)
   func revokingACertificateClosesItsConnections(_ kind: ReactorKind) throws {
     let folder = try TemporaryDirectory()
     func put(_ name: String) throws {

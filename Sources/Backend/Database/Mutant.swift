@@ -1,5 +1,5 @@
 // Deliberate bugs, enabled one at a time to verify that a test detects each. Without the package trait `Mutants`,
-// `mutant` is the constant false and its branches are compiled out. docs/internals/engine-mutants.md lists the tests.
+// `mutant` is the constant false and its branches are compiled out. Tests/Mutants/engine.md lists the tests.
 
 #if Mutants
   import Glibc
