@@ -47,7 +47,7 @@ struct Replication {
   private var stalledAt: UInt64?
   private var failedOverAt: UInt64?
   private var hasReconnected = true
-  /// The upstream's compacted revision, if a watch on the present link was canceled with it.
+  /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
   /// The number of base copies that this process has installed.
   private(set) var copies: UInt64 = 0
@@ -203,7 +203,7 @@ struct Replication {
 
   mutating func disconnected(isFailover: Bool) {
     backlog.dropWaiting()
-    (paused, hasReconnected, upstreamCompacted) = (nil, true, 0)
+    (paused, hasReconnected) = (nil, true)
     if isFailover { failedOverAt = backlog.handed }
     switch phase {
     case .watching, .atUpstreamBase: phase = .idle

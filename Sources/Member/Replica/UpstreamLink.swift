@@ -124,7 +124,7 @@ struct UpstreamLink {
 
   /// Dials a successor. False if the connection has been of no use, so that another attempt needs a pause.
   mutating func replace(_ id: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) -> Bool {
-    guard !isNew, self[id.line].hasServed else { return false }
+    guard self[id.line].hasServed else { return false }
     let due_ns = now_ns + (mutant(.replicaAwaitsSuccessor) ? 60 : 1) * ReplicaTime.succession
     self[id.line] = Line(id: effects.connect(id.line, to: endpoint), predecessor: id, probeDue_ns: due_ns)
     return true

@@ -92,8 +92,11 @@ class MockUpstream:
         with self.lock:
             self._silenced |= self._peers
 
+    def _header(self) -> Message:
+        return {"cluster_id": CLUSTER_ID, "member_id": 1, "revision": self.revision, "raft_term": self.term}
+
     def _respond(self, call: Call, kind: str, **fields: object) -> None:
-        response = {"header": {"cluster_id": CLUSTER_ID, "member_id": 1, "revision": self.revision, "raft_term": self.term}} | fields
+        response = {"header": self._header()} | fields
         fault = None if "created" in fields else self.faults.pop(kind, None)
         data = fault(response) if fault else encode(kind, response)
         if data and call.peer not in self._silenced:
@@ -108,10 +111,11 @@ class MockUpstream:
             case "KV.Put":
                 self.put(request["key"], request.get("value", b""))
                 self._respond(call, "Put")
+            case "KV.Range" if "range_end" not in request:
+                # The replica reads a single key only to find compactions, and there are none. Faults are meant for pages.
+                call.send(encode("Range", {"header": self._header()}), b"0")
             case "KV.Range":
                 found = [pair for key, pair in self.pairs(request.get("revision", 0)).items() if key >= request["key"]]
-                # The replica reads a single key only to find compactions, and there are none.
-                found = found if "range_end" in request else []
                 page = found[: request.get("limit")]
                 self._respond(call, "Range", kvs=page, more=len(page) < len(found), count=len(found))
             case "Watch.Watch" if "create_request" in request:
