@@ -52,7 +52,7 @@ final class UpstreamConnections {
           let connection = try ClientConnection(to: target, at: addresses[endpoint.address % addresses.count])
           open.append(UpstreamConnection(id, url: url, connection))
         } catch {
-          events.append(.closed(id, why: "\(error)"))
+          report(error, on: id)
         }
       }
       unresolved.removeAll { $0.endpoint.url == url }
@@ -83,9 +83,15 @@ final class UpstreamConnections {
 
   private func advance(_ connection: UpstreamConnection, _ pollEvents: Int16) {
     do { try connection.advance(pollEvents, into: &events) } catch {
-      events.append(.closed(connection.id, why: "\(error)"))
+      report(error, on: connection.id)
       close(connection.id)
     }
+  }
+
+  /// The description of `unreachable` says that no endpoint can be reached, but only one was tried.
+  private func report(_ error: any Error, on id: UpstreamConnectionID) {
+    guard case ClientError.unreachable(let why) = error else { return events.append(.closed(id, why: "\(error)")) }
+    events.append(.closed(id, why: why))
   }
 }
 

@@ -95,6 +95,21 @@ def test_failover_resends_a_renewal_and_lets_a_write_finish(testbed: ReplicaTest
     assert slow.calls["KV.Put"] + other.calls["KV.Put"] == 1
 
 
+def test_unanswered_renewal_is_sent_again_after_an_election(testbed: ReplicaTestbed) -> None:
+    """etcd's followers keep waiting for a frozen leader to which they have forwarded a renewal."""
+    follower, successor, leader = start_cluster(testbed, testbed.plan(3))
+    proxy, lease = testbed.proxy(follower), grant(leader)
+    replica = testbed.replica_of(proxy.url)
+    proxy.withhold(lambda method, _: method == "Lease.LeaseKeepAlive")
+    with ThreadPoolExecutor(1) as pool:
+        renewal = pool.submit(replica.call, "lease/keepalive", {"ID": lease})
+        wait_for("the renewal", proxy.withheld)
+        leader.call("maintenance/transfer-leadership", {"targetID": successor.id})
+        wait_for("a second renewal", lambda: proxy.calls["Lease.LeaseKeepAlive"] > 1)
+        proxy.release()
+        assert renewal.result().body["TTL"] == "3600"
+
+
 def test_goaway_for_calls_opens_no_watch_and_fails_no_request(testbed: ReplicaTestbed, needletail: Node) -> None:
     counter = testbed.proxy(needletail)
     replica = testbed.replica_of(testbed.cleanup.enter_context(closing(GoAwayProxy(counter.port, limit=10))).url)
