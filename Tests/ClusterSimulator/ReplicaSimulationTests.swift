@@ -5,7 +5,7 @@ import Testing
 @Suite struct ReplicaSimulationTests {
   @Test func seedsOfAReplicaHold() {
     var counts: [String: Int] = [:]
-    for seed: UInt64 in 1...120 {
+    for seed: UInt64 in 1...200 {
       let simulation = ReplicaSimulation(seed: seed)
       #expect(throws: Never.self, "seed \(seed)") { try simulation.run() }
       counts.merge(simulation.counts, uniquingKeysWith: +)

@@ -286,7 +286,7 @@ def test_reads_continue_across_a_clean_restart(needletail, upstream, replica):
 
 
 def test_a_restart_does_not_renew_the_confirmation(needletail, upstream, replica):
-    with needletail.LocalStore(replica.data, 1) as strict, needletail.LocalStore(replica.data, None) as lenient:
+    with needletail.LocalStore(replica.data, 2) as strict, needletail.LocalStore(replica.data, None) as lenient:
         replica.stop()
         upstream.kill()
         assert becomes(strict, "StaleError")
