@@ -16,11 +16,15 @@ private func given(
   }
 }
 
-private func refusal(_ words: String..., environment: [String: String] = [:]) -> FlagError? {
-  refusal(of: words, environment: environment)
+extension FlagValues {
+  fileprivate subscript(name: String) -> String? { self[FlagTable.server.flag(name)!] }
 }
 
-private func refusal(of words: [String], environment: [String: String] = [:]) -> FlagError? {
+private func rejection(_ words: String..., environment: [String: String] = [:]) -> FlagError? {
+  rejection(of: words, environment: environment)
+}
+
+private func rejection(of words: [String], environment: [String: String] = [:]) -> FlagError? {
   do {
     let values = try FlagValues(words, environment: environment, table: .server) { (_) throws(FlagError) in
       try ConfigFile([])
@@ -41,7 +45,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       let values = try FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in
         try ConfigFile([])
       }
-      #expect(values["name"] == "x" && values.isOn("pre-vote"), "\(words)")
+      #expect(values["name"] == "x" && values["pre-vote"].flatMap(Flag.boolean) == true, "\(words)")
     }
     #expect(try given("--data-dir=")["data-dir"] == nil && given("--wal-dir=")["wal-dir"] == "")
     // A flag's name in another etcd release is an alias.
@@ -50,22 +54,22 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
 
   @Test func invalidFlagsAreRejectedWithGosMessages() {
     for (error, text) in [
-      (refusal("--bogus-thing-nobody-has"), "flag provided but not defined: -bogus-thing-nobody-has"),
-      (refusal("--data-dri", "x"), "flag provided but not defined: -data-dri; did you mean --data-dir?"),
+      (rejection("--bogus-thing-nobody-has"), "flag provided but not defined: -bogus-thing-nobody-has"),
+      (rejection("--data-dri", "x"), "flag provided but not defined: -data-dri; did you mean --data-dir?"),
       (
-        refusal("-lisen-client-urls=x"),
+        rejection("-lisen-client-urls=x"),
         "flag provided but not defined: -lisen-client-urls; did you mean --listen-client-urls?"
       ),
-      (refusal("--name"), "flag needs an argument: -name"),
-      (refusal("--max-txn-ops", "abc"), "invalid value \"abc\" for flag -max-txn-ops: parse error"),
-      (refusal("--pre-vote=maybe"), "invalid boolean value \"maybe\" for -pre-vote: parse error"),
-      (refusal("---x"), "bad flag syntax: ---x"), (refusal("--=x"), "bad flag syntax: --=x"),
+      (rejection("--name"), "flag needs an argument: -name"),
+      (rejection("--max-txn-ops", "abc"), "invalid value \"abc\" for flag -max-txn-ops: parse error"),
+      (rejection("--pre-vote=maybe"), "invalid boolean value \"maybe\" for -pre-vote: parse error"),
+      (rejection("---x"), "bad flag syntax: ---x"), (rejection("--=x"), "bad flag syntax: --=x"),
     ] {
       #expect(error?.description == text && error?.status == 2 && error?.showsUsage == true, "\(text)")
     }
-    let extra = refusal("--pre-vote", "false")
+    let extra = rejection("--pre-vote", "false")
     #expect(extra?.description.contains("'false' is not a valid flag") == true && extra?.status == 1)
-    let variable = refusal(environment: ["ETCD_MAX_TXN_OPS": "abc"])
+    let variable = rejection(environment: ["ETCD_MAX_TXN_OPS": "abc"])
     #expect(variable?.description.contains("\"abc\" for ETCD_MAX_TXN_OPS") == true && variable?.status == 1)
   }
 
@@ -73,7 +77,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     func limits(_ words: String...) throws -> HTTP2Limits {
       try Configuration(
         FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) }
-      ).http2
+      ).options.http2
     }
     let standard = try limits()
     #expect(standard.messageBytes == 1_572_864 + 524_288 && standard.streams == .max)
@@ -100,7 +104,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       (["--listen-metrics-urls", "http://0.0.0.0:2379"], "port or path"),
       (["--warning-apply-duration", "100"], "parse error"),
     ] {
-      let error = refusal(of: words)
+      let error = rejection(of: words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")
     }
   }
@@ -122,7 +126,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
         "cipher suites cannot be configured when only TLS1.3 is enabled"
       ), (["--auto-tls", "--self-signed-cert-validity", "0"], "selfSignedCertValidity is invalid"),
     ] {
-      let error = refusal(of: https + words)
+      let error = rejection(of: https + words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")
     }
     func security(_ words: [String]) throws -> SecurityConfiguration {
@@ -165,7 +169,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       ), (["--peer-auto-tls", "--peer-client-cert-auth"], "--peer-auto-tls certificates have no CA"),
       (pair + ["--listen-peer-urls", "https://127.0.0.1:1,http://127.0.0.1:1"], "use separate ports"),
     ] {
-      let error = refusal(of: https + words)
+      let error = rejection(of: https + words)
       #expect(error?.description.contains(part) == true, "\(words): \(error?.description ?? "taken")")
     }
     func security(_ words: [String]) throws -> PeerSecurityConfiguration {
@@ -253,11 +257,12 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
       "--config-file", "f", "--name", "flag", environment: ["ETCD_MAX_TXN_OPS": "7"], files: ["f": file])
     #expect(values["name"] == "from-file" && values["max-txn-ops"] == nil && values["data-dir"] == nil)
     #expect(values["peer-auto-tls"] == "true" && values["cert-file"] == "c.pem")
-    #expect(values["peer-cert-allowed-cn"] == "m" && values.isOn("peer-client-cert-auth"))
+    #expect(values["peer-cert-allowed-cn"] == "m" && values.isOn(.peerClientCertAuth))
     #expect(Set(values.warnings.map(\.name)) == ["nonsense", "--name"])
     let configuration = try Configuration(values)
     #expect(configuration.security.warnings.map(\.name) == ["--cert-file"])
-    #expect(configuration.watchProgress_ms == 5_000 && configuration.checkpointEntries == 10_000)
+    #expect(
+      configuration.options.node.watch.progress_ms == 5_000 && configuration.options.node.checkpoint.entries == 10_000)
     #expect(configuration.clientAddresses.count == 2)
     #expect(configuration.log.outputs == [.standardError, .file(path: "/tmp/x")])
     let variable = try given(environment: ["ETCD_CONFIG_FILE": "f"], files: ["f": file])
@@ -269,7 +274,7 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     for (isOn, words) in spellings {
       for word in words {
         let values = try given("--config-file", "f", files: ["f": "debug: \(word)\nname: \(word)\n"])
-        #expect(values.isOn("debug") == isOn, "\(word)")
+        #expect(values.isOn(.debug) == isOn, "\(word)")
         #expect(values["name"] == word)
       }
     }
@@ -329,6 +334,25 @@ private func refusal(of words: [String], environment: [String: String] = [:]) ->
     let names = FlagTable.server.flags.flatMap { [$0.name] + $0.aliases }
     #expect(Set(names).count == names.count)
     for flag in FlagTable.server.flags { #expect(FlagTable.server.help.contains("--\(flag.name) '")) }
+  }
+
+  @Test func theDefaultInTheHelpIsTheEffectiveOne() throws {
+    let standard = String(reflecting: ServerOptions.standard)
+    for flag in FlagTable.server.flags where flag.store != nil && flag.takes(flag.standard) {
+      #expect(try String(reflecting: given("\(flag)=\(flag.standard)").options()) == standard, "\(flag)")
+    }
+  }
+
+  @Test func eachFlagWithADestinationSetsAnOptionOfItsOwn() throws {
+    var seen: Set = [String(reflecting: ServerOptions.standard)]
+    let values = ["true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar"]
+    for flag in FlagTable.server.flags where flag.store != nil {
+      let accepted = values.lazy.filter { !flag.isDefaultValue($0) }.compactMap {
+        try? given("\(flag)=\($0)").options()
+      }
+      let options = try #require(accepted.first, "\(flag)")
+      #expect(seen.insert(String(reflecting: options)).inserted, "\(flag)")
+    }
   }
 
   @Test func theFirstVersionLineDependsOnTheBinaryName() {

@@ -49,13 +49,14 @@ private func count(_ number: some BinaryInteger) -> String {
 }
 
 @Suite struct LimitsPageTests {
-  private let standard: Configuration
+  private let standard: ServerOptions
   private let node = NodeOptions(dataDirectory: "")
   private let reactor = ReactorLimits()
 
   init() throws {
     standard = try Configuration(
-      FlagValues([], environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) })
+      FlagValues([], environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) }
+    ).options
   }
 
   /// First and second cell of each row.
@@ -85,10 +86,10 @@ private func count(_ number: some BinaryInteger) -> String {
         "`--max-request-bytes`, up to \(size(Configuration.requestBytesCeiling)). "
           + "A value above \(size(Configuration.requestBytesRecommended)) logs a warning."))
     return [
-      "Write request size": size(standard.requestBytesMax),
-      "Operations per transaction": count(standard.txnOperationsMax),
+      "Write request size": size(standard.node.requestLimit),
+      "Operations per transaction": count(standard.node.txnOperationsMax),
       "Comparisons and operations, including nested transactions": count(
-        KVServer.partsPerOperation * standard.txnOperationsMax),
+        KVServer.partsPerOperation * standard.node.txnOperationsMax),
       "Key size": size(Database.keyLengthMax - 8),
       "Range response": size(node.responseLimit),
       "Response to a transaction, or a delete with `prev_kv`": size(node.reads.bufferedResponseBytes),
@@ -101,7 +102,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "Total memory for ranges not sorted by key": size(Store.defaultSortLimit),
       "Database size in use": size(QuotaOptions.standardBytes),
       "Largest quota without a warning": size(QuotaOptions.suggestedBytesMax),
-      "Minimum lease TTL": "\(standard.leaseTTLMin) s",
+      "Minimum lease TTL": "\(standard.node.consensus.leases.ttlMin) s",
       "Path segments of a v2 key": count(V2Path.depthMax - 1),
       "Events in the v2 watch history": count(V2Event.kept),
       "Maximum lease TTL": "\(count(StoreWriter.leaseTTLMax)) s",
@@ -124,13 +125,13 @@ private func count(_ number: some BinaryInteger) -> String {
       "Streams per connection outside `--max-client-buffer-bytes`": count(HTTP2Admission.exemptStreams),
       "HTTP requests per HTTP/2 connection": count(http2.httpStreams),
       "Concurrent JSON gateway requests, including watches": standard.http.places == nil ? "none" : "some",
-      "gRPC message size above the write request limit": size(http2.messageBytes - standard.requestBytesMax),
+      "gRPC message size above the write request limit": size(http2.messageBytes - standard.node.requestLimit),
       "gRPC request headers": size(http2.headerListBytes),
       "Resets of pending gRPC requests per connection":
         "\(count(http2.resetBurst)) at once, \(count(http2.resetsPerSecond)) a second",
       "Incomplete gRPC messages over \(size(http2.streamWindow)) per connection": size(http2.largeMessageBytes),
       "HTTP request headers": size(HTTPFrontend.headLimit),
-      "HTTP request body": "\(count(HTTPFrontend.textMax(requestBytesMax: standard.requestBytesMax) >> 10)) KiB",
+      "HTTP request body": "\(count(HTTPFrontend.textMax(requestBytesMax: standard.node.requestLimit) >> 10)) KiB",
       "Message in an HTTP stream": size(HTTPFrontend.messageTextMax),
       "WebSocket message on a streaming path": size(HTTPFrontend.messageTextMax),
       "HTTP chunk extensions": size(HTTPBodyReader.extensionBytesMax),
@@ -138,7 +139,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "JSON nesting depth": count(JSONScanner.depthMax),
       "Native requests in flight per connection": count(FrameLimits.streams),
       "Unread responses per connection": size(reactor.outputBacklog),
-      "Incomplete requests and unread responses of all clients": sixteenth(Configuration.clientBufferBytesMax),
+      "Incomplete requests and unread responses of all clients": sixteenth(ServerOptions.clientBufferBytesMax),
       "Running ranges over \(size(node.inlineResponseLimit)) per reactor": count(RangeLimits.slots),
       "Running long scans per reactor, in addition": count(RangeLimits.scanSlots),
       "Running large ranges per gRPC connection": count(RangeLimits.slotsPerConnection),
@@ -148,7 +149,7 @@ private func count(_ number: some BinaryInteger) -> String {
   }
 
   private func sixteenth(_ most: Int) -> String {
-    "1/16 of memory, \(size(Configuration.bufferBytesMin)) to \(size(most))"
+    "1/16 of memory, \(size(ServerOptions.bufferBytesMin)) to \(size(most))"
   }
 
   private func times() -> [String: String] {
@@ -157,7 +158,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "Unread large range while others wait": time(RangeLimits.unread_ms),
       "First bytes of a connection": time(reactor.greeting_ms),
       "Incomplete request or unread response without progress": "\(reactor.stall_ms / 1_000) s",
-      "Request, until `request timed out`": time(standard.requestTimeout_ms),
+      "Request, until `request timed out`": time(standard.node.consensus.requestTimeout_ms),
       "Minimum interval of gRPC client pings": time(standard.http2.pingInterval_ms),
       "Idle time before a gRPC client is pinged": time(standard.http2.keepAlive_ms),
       "Response to that ping": time(standard.http2.keepAliveTimeout_ms),
@@ -170,11 +171,11 @@ private func count(_ number: some BinaryInteger) -> String {
     [
       "Watches": count(node.watch.watchersMax),
       "Watches per connection": count(node.watch.connectionWatchersMax),
-      "Buffered events of all streams": sixteenth(Configuration.watchBufferBytesMax),
+      "Buffered events of all streams": sixteenth(ServerOptions.watchBufferBytesMax),
       "Total size of watched keys": size(node.watch.keyBytesMax),
       "Buffered events per stream": size(node.watch.streamBytes),
       "Events of one revision per watch": size(node.watch.wholeBytes),
-      "Interval of `progress_notify` on an idle watch": time(standard.watchProgress_ms),
+      "Interval of `progress_notify` on an idle watch": time(standard.node.watch.progress_ms),
       "Concurrent snapshot downloads": count(node.snapshots.sessionsMax),
       "Idle time before a snapshot download is dropped": time(node.snapshots.idle_ms),
     ]

@@ -14,14 +14,14 @@ struct ClusterDiscovery: Sendable {
 
   /// Returns nil without --discovery-srv.
   init?(_ flags: FlagValues) throws(FlagError) {
-    guard let domain = flags["discovery-srv"], !domain.isEmpty else { return nil }
-    guard flags.list("initial-cluster") == nil else {
+    guard let domain = flags[.discoverySRV], !domain.isEmpty else { return nil }
+    guard flags[.initialCluster] == nil else {
       throw FlagError(
         description: "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \"discovery\", "
           + "\"discovery-endpoints\" or \"discovery-srv\"")
     }
     self.domain = domain
-    suffix = flags["discovery-srv-name"] ?? ""
+    suffix = flags.text(.discoverySRVName)
   }
 
   func initialMembers(_ plan: ClusterPlan) throws(JoinError) -> [ClusterPlan.InitialMember] {

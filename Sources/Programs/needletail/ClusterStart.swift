@@ -21,10 +21,8 @@ struct ClusterStart {
   /// For a member that already has data, only its own attributes in the plan matter. Errors that would stop a new
   /// member are then logged as warnings.
   func plan(_ clientURLs: [String]) throws(ServerError) -> ClusterPlan {
-    let cluster = configuration.cluster
-    var plan = cluster.plan
+    var plan = configuration.options.plan
     plan.clientURLs = clientURLs
-    plan.joins = cluster.joins
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
       plan.adoptInitialMemberURLs(HostLookup.addresses)
       for objection in configuration.objections + [plan.objection].compactMap({ $0 }) { logger.warning("\(objection)") }
@@ -35,7 +33,7 @@ struct ClusterStart {
     let deadline_ns = monotonicNanoseconds() + ClusterStart.resolution_ns
     plan.adoptInitialMemberURLs { addresses(of: $0, retryingUntil: deadline_ns) }
     if let objection = plan.objection { throw .cluster(JoinError(objection)) }
-    guard cluster.joins else { return plan }
+    guard plan.joins else { return plan }
     let others = ClusterStart.otherURLs(plan)
     guard !others.isEmpty else { throw .recovery(.nothingToJoin(path: configuration.dataDirectory)) }
     do throws(JoinError) {

@@ -16,11 +16,11 @@ extension DatabaseCommand {
       A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
       the skipped ones. This temporarily needs disk space for a second copy next to FILE.
       """,
-    flags: [Flag("skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them")]
+    flags: [.skipDamaged]
   ) { line throws(Failure) in
     try line.expect(2)
     do { try OfflineCopy(of: file(in: line.arguments[0]))?.requireMember() } catch { throw .failed("\(error)") }
-    if line.isOn("skip-damaged") { return try salvage(line.arguments[0], to: line.arguments[1]) }
+    if line.isOn(.skipDamaged) { return try salvage(line.arguments[0], to: line.arguments[1]) }
     let database = try open(line.arguments[0])
     defer { database.close() }
     try requireData(in: database, line.arguments[0])
@@ -68,7 +68,7 @@ extension DatabaseCommand {
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
     try line.expect(2)
-    let pageSize = try line.pageSize()
+    let pageSize = try line.pageSize(pageSizeFlag)
     let database = try open(line.arguments[0])
     defer { database.close() }
     let bar = ProgressLine("compacted")
@@ -88,7 +88,7 @@ extension DatabaseCommand {
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
     try line.expect(2)
-    let pageSize = try line.pageSize()
+    let pageSize = try line.pageSize(pageSizeFlag)
     let bar = ProgressLine("restored")
     let header: SnapshotHeader
     do {
@@ -114,4 +114,9 @@ extension DatabaseCommand {
   private static func warnOfMissingWrites(_ path: String, applied: UInt64) {
     if let warning = OfflineCopy(of: file(in: path))?.warning(applied: applied) { printError("warning: " + warning) }
   }
+}
+
+extension Flag {
+  fileprivate static let skipDamaged = Flag(
+    "skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them")
 }

@@ -93,20 +93,16 @@ extension DatabaseCommand {
       branch, the used pages of a bitmap, or the fields of a meta page. Corruption is marked. The command also works on
       a file that cannot be opened as a database, and on a file in use, whose pages may change while they are read.
       """,
-    flags: [
-      Flag("hex", isSwitch: true, "print keys and values in hexadecimal"),
-      Flag("all", isSwitch: true, "print whole keys and values instead of the first 64 bytes"),
-      Flag("page-size", "page size in bytes; needed if the first meta page is corrupt"),
-    ]
+    flags: [.hex, .all, .rawPageSize]
   ) { line throws(Failure) in
     guard line.arguments.count >= 2 else { throw .usage("arguments are missing") }
-    let file = try RawDatabaseFile(file(in: line.arguments[0]), pageSize: try line.pageSize())
+    let file = try RawDatabaseFile(file(in: line.arguments[0]), pageSize: try line.pageSize(.rawPageSize))
     defer { file.close() }
     if file.isInUse { printError("note: a running process has this file open; pages may change while they are read") }
     var isMissing = false
     for text in line.arguments.dropFirst() {
       guard let number = UInt64(text) else { throw .usage("'\(text)' is not a page number") }
-      if let text = try file.text(ofPage: number, isHex: line.isOn("hex"), showsAll: line.isOn("all")) {
+      if let text = try file.text(ofPage: number, isHex: line.isOn(.hex), showsAll: line.isOn(.all)) {
         print(text, terminator: "")
       } else {
         printError("page \(number): the file has only \(file.bytes / UInt64(file.pageSize)) pages")
@@ -167,4 +163,10 @@ private struct RawDatabaseFile {
     let read = bytes.withUnsafeMutableBytes { pread(descriptor, $0.baseAddress, count, off_t(offset)) }
     return read == count ? bytes : nil
   }
+}
+
+extension Flag {
+  fileprivate static let hex = Flag("hex", isSwitch: true, "print keys and values in hexadecimal")
+  fileprivate static let all = Flag("all", isSwitch: true, "print whole keys and values instead of the first 64 bytes")
+  fileprivate static let rawPageSize = Flag("page-size", "page size in bytes; needed if the first meta page is corrupt")
 }

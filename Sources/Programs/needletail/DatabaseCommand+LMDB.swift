@@ -54,10 +54,7 @@ extension DatabaseCommand {
       The dump sets a map size that is large enough for its data. Nothing is printed if LMDB cannot store the data:
       its keys and names have at most 511 bytes. To move a server's data to etcd, use needletailctl snapshot export.
       """,
-    flags: [
-      Flag("tree", "export only this tree"),
-      Flag("print", isSwitch: true, "write printable characters as text instead of hexadecimal, like mdb_dump -p"),
-    ]
+    flags: [.tree, .print]
   ) { line throws(Failure) in
     try line.expect(1)
     let database = try open(line.arguments[0])
@@ -67,10 +64,10 @@ extension DatabaseCommand {
     try reportingErrors(checking, bar) {
       var reader = try database.reader()
       let snapshot = reader.begin()
-      let job = try DumpExport(snapshot, only: line["tree"]) { checking.show(entries: $0) }
+      let job = try DumpExport(snapshot, only: line[.tree]) { checking.show(entries: $0) }
       checking.end()
       var writer = DumpWriter(
-        encoding: line.isOn("print") ? .print : .bytevalue, mapSize: job.mapSize, write: writeOutput)
+        encoding: line.isOn(.print) ? .print : .bytevalue, mapSize: job.mapSize, write: writeOutput)
       try job.write(snapshot, to: &writer) { bar.show(entries: $0, of: job.entries) }
     }
   }
@@ -107,4 +104,10 @@ extension DatabaseCommand {
       }
     }
   }
+}
+
+extension Flag {
+  fileprivate static let tree = Flag("tree", "export only this tree")
+  fileprivate static let print = Flag(
+    "print", isSwitch: true, "write printable characters as text instead of hexadecimal, like mdb_dump -p")
 }

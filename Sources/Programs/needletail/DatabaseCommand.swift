@@ -106,7 +106,10 @@ struct DatabaseCommand: Sendable {
     guard !flags.isEmpty else { return text }
     text += "\nFlags:\n"
     let width = flags.map(\.name.count).max() ?? 0
-    for flag in flags { text += "  --\(Self.pad(flag.name, width))  \(flag.help)\n" }
+    for flag in flags {
+      text += "  --\(Self.pad(flag.name, width))  \(flag.help)"
+      text += flag.standard.isEmpty ? "\n" : " (default: \(flag.standard))\n"
+    }
     return text
   }
 
@@ -146,9 +149,9 @@ extension DatabaseCommand {
       }
     }
 
-    subscript(name: String) -> String? { values[name] }
+    subscript(flag: Flag) -> String? { values[flag.name] }
 
-    func isOn(_ name: String) -> Bool { values[name] == "true" }
+    func isOn(_ flag: Flag) -> Bool { self[flag] == "true" }
 
     /// Requires exactly `count` arguments.
     func expect(_ count: Int) throws(Failure) {
@@ -157,8 +160,8 @@ extension DatabaseCommand {
       }
     }
 
-    func pageSize() throws(Failure) -> Int? {
-      guard let text = values["page-size"] else { return nil }
+    func pageSize(_ flag: Flag) throws(Failure) -> Int? {
+      guard let text = self[flag] else { return nil }
       guard let size = Int(text), (try? PageGeometry(pageSize: size)) != nil else {
         throw .usage("--page-size takes a power of two from 512 to 65536, not '\(text)'")
       }

@@ -93,7 +93,7 @@ enum EtcdDirectory {
 
   /// A restore stores the membership, so it needs the cluster flags of this start.
   private static func restoreArguments(_ configuration: Configuration, _ target: String) -> [String] {
-    let plan = configuration.cluster.plan
+    let plan = configuration.options.plan
     let members = plan.initialMembers.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" } }
     let own = [
       "--data-dir", target, "--name", plan.name, "--initial-advertise-peer-urls", plan.peerURLs.joined(separator: ","),

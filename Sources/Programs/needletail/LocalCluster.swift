@@ -23,24 +23,18 @@ struct LocalCluster {
       All members run in this terminal until you press Ctrl-C. Their data stays in DIR, so the same command resumes the
       cluster. A member that exits is restarted after five seconds. Server flags after -- are passed to every member.
       """,
-    flags: [
-      Flag("members", "number of members, 1 to 9 (default: 3)"),
-      Flag("dir", "parent of the members' data directories (default: ./cluster.needletail)"),
-      Flag(
-        "port",
-        "first client port; each further member adds 10, and a peer port is the client port + 1 (default: 2379)"),
-    ]
+    flags: [.members, .dir, .port]
   ) { line throws(DatabaseCommand.Failure) in
-    func number(_ name: String, _ range: ClosedRange<Int>, _ standard: Int) throws(DatabaseCommand.Failure) -> Int {
-      guard let text = line[name] else { return standard }
+    func number(_ flag: Flag, _ range: ClosedRange<Int>) throws(DatabaseCommand.Failure) -> Int {
+      let text = line[flag] ?? flag.standard
       guard let value = Int(text), range.contains(value) else {
-        throw .usage("--\(name) takes a number from \(range.lowerBound) to \(range.upperBound), not '\(text)'")
+        throw .usage("\(flag) takes a number from \(range.lowerBound) to \(range.upperBound), not '\(text)'")
       }
       return value
     }
-    let count = try number("members", 1...9, 3)
-    let port = try number("port", 1...65_000, 2379)
-    var trial = LocalCluster(count, port, line["dir"] ?? "./cluster.needletail", line.arguments)
+    let count = try number(.members, 1...9)
+    let port = try number(.port, 1...65_000)
+    var trial = LocalCluster(count, port, line[.dir] ?? Flag.dir.standard, line.arguments)
     trial.run()
   }
 
@@ -165,4 +159,12 @@ struct LocalCluster {
       if !isEnding, member.process == 0, member.startDue_ms > 0, member.startDue_ms <= now_ms { start(place) }
     }
   }
+}
+
+extension Flag {
+  fileprivate static let members = Flag("members", .integer, "3", "number of members, 1 to 9")
+  fileprivate static let dir = Flag("dir", .text, "./cluster.needletail", "parent of the members' data directories")
+  fileprivate static let port = Flag(
+    "port", .integer, "2379",
+    "first client port; each further member adds 10, and a peer port is the client port + 1")
 }

@@ -28,7 +28,7 @@ extension DatabaseCommand {
       the log only with --lose-entries. This can lose acknowledged writes. The removed data is kept in the WAL directory
       as torn-… and lost-….wal. If other members or a recent snapshot have the data, restore from them instead.
       """,
-    flags: [Flag("lose-entries", isSwitch: true, "truncate the log, and lose all entries from the corruption on")]
+    flags: [.loseEntries]
   ) { line throws(Failure) in
     try line.expect(1)
     let care = try openLog(line.arguments[0])
@@ -39,7 +39,7 @@ extension DatabaseCommand {
       if let failure = findings.failure { throw .failed("truncating the log cannot repair this error: \(failure)") }
       return print("\(line.arguments[0]): clean, nothing to repair")
     }
-    guard line.isOn("lose-entries") else {
+    guard line.isOn(.loseEntries) else {
       throw .failed("\(corruption.file) is corrupt at \(corruption.offset); --lose-entries truncates the log there")
     }
     do {
@@ -82,4 +82,9 @@ extension DatabaseCommand {
   private static func range(_ findings: LogInspection) -> String {
     ": \(findings.first.index), term \(findings.first.term), to \(findings.last.index), term \(findings.last.term)"
   }
+}
+
+extension Flag {
+  fileprivate static let loseEntries = Flag(
+    "lose-entries", isSwitch: true, "truncate the log, and lose all entries from the corruption on")
 }

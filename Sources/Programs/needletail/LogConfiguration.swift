@@ -10,13 +10,15 @@ struct LogConfiguration: Equatable {
   let missing: [String]
 
   init(_ flags: FlagValues) throws(FlagError) {
-    level = flags.isOn("debug") ? .debug : try LogConfiguration.level(flags["log-level"] ?? "info")
-    let logger = flags["logger"] ?? "console"
+    level = flags.isOn(.debug) ? .debug : try LogConfiguration.level(flags.text(.logLevel))
+    let logger = flags.text(.logger)
     guard ["zap", "capnslog", "console"].contains(logger) else {
       throw FlagError(description: "invalid value '\(logger)' for --logger: expected zap, capnslog or console")
     }
-    format = try flags.choice("log-format", LogFormat.self) ?? (logger == "zap" ? .json : .console)
-    let words = flags.list("log-outputs") ?? ["default"]
+    format =
+      flags[.logFormat] == nil && logger == "zap"
+      ? .json : try Flag.choice(flags.text(.logFormat), for: Flag.logFormat.name)
+    let words = flags.list(.logOutputs)
     missing = words.filter { LogOutput($0) == nil }
     let named = words.compactMap { LogOutput($0) }
     outputs = named.isEmpty ? [.standardError] : named

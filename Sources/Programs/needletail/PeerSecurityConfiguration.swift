@@ -13,16 +13,16 @@ struct PeerSecurityConfiguration: Sendable {
 
   /// `others` holds the advertised peer URLs of this member and of the other initial members.
   init(_ flags: FlagValues, listeners: [ListenURL], others: [String]) throws(FlagError) {
-    checksOrigins = !flags.isOn("peer-skip-client-san-verification")
-    let isDefault = flags["listen-peer-urls"] == nil
+    checksOrigins = !flags.isOn(.peerSkipClientSANVerification)
+    let isDefault = flags[.listenPeerURLs] == nil
     warnAboutPlaintext(flags, isDefault ? [ListenURL(ClusterConfiguration.defaultListener)] : listeners)
     let dialsTLS = others.contains { $0.hasPrefix("https:") || $0.hasPrefix("unixs:") }
     guard listeners.contains(where: { $0.mode != .plain }) || dialsTLS else { return }
-    let certificate = flags["peer-cert-file"] ?? ""
-    let key = flags["peer-key-file"] ?? ""
+    let certificate = flags.text(.peerCertFile)
+    let key = flags.text(.peerKeyFile)
     let hasFiles = !certificate.isEmpty || !key.isEmpty
-    isAutomatic = flags.isOn("peer-auto-tls") && !hasFiles
-    if flags.isOn("peer-auto-tls"), hasFiles {
+    isAutomatic = flags.isOn(.peerAutoTLS) && !hasFiles
+    if flags.isOn(.peerAutoTLS), hasFiles {
       warn("ignoring peer auto TLS since certs given", "--peer-auto-tls", "--peer-cert-file is given")
     }
     guard certificate.isEmpty == key.isEmpty else {
@@ -44,46 +44,46 @@ struct PeerSecurityConfiguration: Sendable {
 
   private mutating func warnAboutPlaintext(_ flags: FlagValues, _ listeners: [ListenURL]) {
     for url in listeners where url.mode == .plain {
-      if !(flags["peer-cert-file"] ?? "").isEmpty || !(flags["peer-key-file"] ?? "").isEmpty {
+      if !flags.text(.peerCertFile).isEmpty || !flags.text(.peerKeyFile).isEmpty {
         warn(
           "scheme is HTTP while key and cert files are present; ignoring key and cert files", "--listen-peer-urls",
           "peer-url \(url.texts[0])")
       }
-      if flags.isOn("peer-client-cert-auth") {
+      if flags.isOn(.peerClientCertAuth) {
         warn(
           "scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL",
           "--listen-peer-urls", "peer-url \(url.texts[0])")
       }
-      let rules = [
-        "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-auto-tls",
+      let rules: [Flag] = [
+        .peerTrustedCAFile, .peerCRLFile, .peerCertAllowedCN, .peerCertAllowedHostname, .peerAutoTLS,
       ]
       for rule in rules where flags.isSet(rule) {
-        warn("flag has no effect on a peer URL without TLS", "--\(rule)", "peer-url \(url.texts[0])")
+        warn("flag has no effect on a peer URL without TLS", "\(rule)", "peer-url \(url.texts[0])")
       }
     }
   }
 
   private mutating func checkRules(_ flags: FlagValues) throws(FlagError) {
-    let (certificate, key) = (flags["peer-client-cert-file"] ?? "", flags["peer-client-key-file"] ?? "")
+    let (certificate, key) = (flags.text(.peerClientCertFile), flags.text(.peerClientKeyFile))
     guard certificate.isEmpty == key.isEmpty else {
       throw FlagError(
         description: "ClientKeyFile and ClientCertFile must both be present or both absent: key: \(key), cert: "
           + "\(certificate)]")
     }
-    let names = flags.list("peer-cert-allowed-cn") ?? []
-    let hosts = flags.list("peer-cert-allowed-hostname") ?? []
+    let names = flags.list(.peerCertAllowedCN)
+    let hosts = flags.list(.peerCertAllowedHostname)
     guard names.isEmpty || hosts.isEmpty else {
       throw FlagError(
         description: "AllowedCNs and AllowedHostnames are mutually exclusive (cns=[\(names.joined(separator: " "))], "
           + "hostnames=[\(hosts.joined(separator: " "))])")
     }
-    guard (flags["peer-trusted-ca-file"] ?? "").isEmpty || isAutomatic else { return }
-    let rules = ["peer-client-cert-auth", "peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"]
+    guard flags.text(.peerTrustedCAFile).isEmpty || isAutomatic else { return }
+    let rules: [Flag] = [.peerClientCertAuth, .peerCRLFile, .peerCertAllowedCN, .peerCertAllowedHostname]
     if let rule = rules.first(where: { flags.isSet($0) }) {
       throw FlagError(
         description: isAutomatic
-          ? "--\(rule) needs --peer-cert-file and --peer-trusted-ca-file: --peer-auto-tls certificates have no CA"
-          : "--\(rule) needs --peer-trusted-ca-file, the CA that verifies peer certificates")
+          ? "\(rule) needs --peer-cert-file and --peer-trusted-ca-file: --peer-auto-tls certificates have no CA"
+          : "\(rule) needs --peer-trusted-ca-file, the CA that verifies peer certificates")
     }
     warn(
       isAutomatic ? "peer certificates are not verified" : "peers can connect without a client certificate",
@@ -94,28 +94,25 @@ struct PeerSecurityConfiguration: Sendable {
   private static func sides(
     _ flags: FlagValues, isAutomatic: Bool
   ) throws(FlagError) -> (accepting: TLSOptions, dialling: TLSOptions) {
-    func file(_ name: String) -> TLSFile? {
-      flags[name].flatMap { $0.isEmpty ? nil : TLSFile(flag: "--\(name)", path: $0) }
-    }
     var accepting = TLSOptions(.server)
     (accepting.minVersion, accepting.maxVersion) = try SecurityConfiguration.versions(flags)
     accepting.cipherSuites = try SecurityConfiguration.cipherSuites(flags, min: accepting.minVersion)
     if !isAutomatic {
-      accepting.certificate = file("peer-cert-file")
-      accepting.key = file("peer-key-file")
-      accepting.trusted = file("peer-trusted-ca-file")
-      accepting.revoked = file("peer-crl-file")
-      accepting.commonNames = flags.list("peer-cert-allowed-cn") ?? []
-      accepting.hosts = flags.list("peer-cert-allowed-hostname") ?? []
+      accepting.certificate = flags.file(.peerCertFile)
+      accepting.key = flags.file(.peerKeyFile)
+      accepting.trusted = flags.file(.peerTrustedCAFile)
+      accepting.revoked = flags.file(.peerCRLFile)
+      accepting.commonNames = flags.list(.peerCertAllowedCN)
+      accepting.hosts = flags.list(.peerCertAllowedHostname)
     }
     accepting.verifies = accepting.trusted != nil
     // Outgoing connections use the same rules as incoming ones.
     var dialling = accepting
     dialling.side = .client
     dialling.verifies = !isAutomatic
-    if let certificate = file("peer-client-cert-file"), !isAutomatic {
+    if let certificate = flags.file(.peerClientCertFile), !isAutomatic {
       dialling.certificate = certificate
-      dialling.key = file("peer-client-key-file")
+      dialling.key = flags.file(.peerClientKeyFile)
     }
     return (accepting, dialling)
   }

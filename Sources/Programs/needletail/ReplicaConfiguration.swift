@@ -6,49 +6,52 @@ import NeedletailServer
 import NeedletailServices
 import NeedletailTransport
 
+extension Flag {
+  static let replicaOf = Flag(
+    "replica-of",
+    "Comma-separated client URLs of an etcd or Needletail cluster. The server then keeps a copy of that upstream, "
+      + "serves reads and watches from it, and forwards writes.")
+  static let replicaUser = Flag(
+    "replica-user", "User at the upstream, who must be able to read all keys. Callers log in as this user too.")
+  static let replicaPasswordFile = Flag(
+    "replica-password-file", "Path to a file with that user's password. One trailing newline is ignored.")
+  static let replicaTrustedCAFile = Flag(
+    "replica-trusted-ca-file", "Path to the CA certificates that verify the upstream.")
+  static let replicaCertFile = Flag(
+    "replica-cert-file", "Path to the client certificate for the upstream. Its common name is not a user.")
+  static let replicaKeyFile = Flag("replica-key-file", "Path to that certificate's private key.")
+  static let localReads = Flag(
+    "local-reads", .boolean, "false",
+    "Let processes of the replica's operating system user read its store through shared memory.")
+  static let localReadsGroup = Flag(
+    "local-reads-group", "Name or ID of a group whose members may do so too. They can read all keys.")
+}
+
 extension FlagTable {
   static let replica = Group(
     title: "Read replica",
     flags: [
-      Flag(
-        "replica-of",
-        "Comma-separated client URLs of an etcd or Needletail cluster. The server then keeps a copy of that upstream, "
-          + "serves reads and watches from it, and forwards writes."),
-      Flag("replica-user", "User at the upstream, who must be able to read all keys. Callers log in as this user too."),
-      Flag("replica-password-file", "Path to a file with that user's password. One trailing newline is ignored."),
-      Flag("replica-trusted-ca-file", "Path to the CA certificates that verify the upstream."),
-      Flag("replica-cert-file", "Path to the client certificate for the upstream. Its common name is not a user."),
-      Flag("replica-key-file", "Path to that certificate's private key."),
-      Flag(
-        "local-reads", .boolean, "false",
-        "Let processes of the replica's operating system user read its store through shared memory."),
-      Flag("local-reads-group", "Name or ID of a group whose members may do so too. They can read all keys."),
+      .replicaOf, .replicaUser, .replicaPasswordFile, .replicaTrustedCAFile, .replicaCertFile, .replicaKeyFile,
+      .localReads, .localReadsGroup,
     ])
 }
 
 extension ReplicaSetup {
-  private static let memberFlags: Set = [
-    "listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state",
-    "initial-cluster-token",
-    "force-new-cluster", "quota-backend-bytes", "auto-compaction-retention", "auto-compaction-mode", "enable-v2",
-    "wal-dir",
-  ]
-
   /// Nil without --replica-of. `clientURLs` are the listeners that serve the API.
   init?(_ flags: FlagValues, clientURLs: [ListenURL], _ users: UserOptions) throws(FlagError) {
-    func value(_ name: String) -> String? { flags.isSet(name) ? flags[name] : nil }
-    guard let urls = value("replica-of") else {
-      guard let flag = FlagTable.replica.flags.first(where: { flags.isSet($0.name) }) else { return nil }
-      throw FlagError(description: "--\(flag.name) requires --replica-of")
+    func value(_ flag: Flag) -> String? { flags.isSet(flag) ? flags[flag] : nil }
+    guard let urls = value(.replicaOf) else {
+      guard let flag = FlagTable.replica.flags.first(where: flags.isSet) else { return nil }
+      throw FlagError(description: "\(flag) requires --replica-of")
     }
     try Self.checkConflicts(flags, clientURLs)
     do {
       try self.init(
-        urls: urls, trustedCA: value("replica-trusted-ca-file"), certificate: value("replica-cert-file"),
-        key: value("replica-key-file"))
+        urls: urls, trustedCA: value(.replicaTrustedCAFile), certificate: value(.replicaCertFile),
+        key: value(.replicaKeyFile))
     } catch { throw FlagError(description: error.description) }
-    if flags.isOn("local-reads") { localAccess = LocalAccess(group: try value("local-reads-group").map(Self.groupID)) }
-    guard let name = value("replica-user"), let path = value("replica-password-file") else { return }
+    if flags.isOn(.localReads) { localAccess = LocalAccess(group: try value(.localReadsGroup).map(Self.groupID)) }
+    guard let name = value(.replicaUser), let path = value(.replicaPasswordFile) else { return }
     let login = ReplicaOptions.Login(name: name, password: try Self.password(in: path))
     options.login = login
     do { passwordHash = try users.hash(login.password) } catch {
@@ -57,20 +60,22 @@ extension ReplicaSetup {
   }
 
   private static func checkConflicts(_ flags: FlagValues, _ clientURLs: [ListenURL]) throws(FlagError) {
-    for name in FlagTable.server.flags.map(\.name) where flags.isSet(name) {
-      guard memberFlags.contains(name) || name.hasPrefix("peer-") || name.hasPrefix("discovery") else { continue }
-      throw FlagError(description: "--\(name) conflicts with --replica-of: it applies only to a member of a cluster")
+    for flag in FlagTable.server.flags where flags.isSet(flag) {
+      guard flag.traits.contains(.memberOnly) || ["peer-", "discovery"].contains(where: flag.name.hasPrefix) else {
+        continue
+      }
+      throw FlagError(description: "\(flag) conflicts with --replica-of: it applies only to a member of a cluster")
     }
-    for (flag, needed) in [("user", "password-file"), ("password-file", "user"), ("key-file", "cert-file")]
-    where flags.isSet("replica-\(flag)") && !flags.isSet("replica-\(needed)") {
-      throw FlagError(description: "--replica-\(flag) requires --replica-\(needed)")
-    }
-    if flags.isSet("local-reads-group"), !flags.isOn("local-reads") {
-      throw FlagError(description: "--local-reads-group requires --local-reads")
+    let requirements: [(Flag, Flag)] = [
+      (.replicaUser, .replicaPasswordFile), (.replicaPasswordFile, .replicaUser), (.replicaKeyFile, .replicaCertFile),
+      (.localReadsGroup, .localReads),
+    ]
+    for (flag, needed) in requirements where flags.isSet(flag) && !flags.isSet(needed) {
+      throw FlagError(description: "\(flag) requires \(needed)")
     }
     // Otherwise a caller without a certificate would reach an upstream that requires one.
-    if flags.isSet("replica-cert-file"),
-      !flags.isOn("client-cert-auth") || clientURLs.contains(where: { $0.mode != .tls })
+    if flags.isSet(.replicaCertFile),
+      !flags.isOn(.clientCertAuth) || clientURLs.contains(where: { $0.mode != .tls })
     {
       throw FlagError(description: "--replica-cert-file requires --client-cert-auth, and TLS on every client URL")
     }

@@ -11,12 +11,12 @@ struct SecurityConfiguration: Sendable {
   private(set) var warnings: [FlagValues.Warning] = []
 
   /// `urls` holds every URL that clients connect to, with the flag that lists it.
-  init(_ flags: FlagValues, urls: [(flag: String, url: ListenURL)]) throws(FlagError) {
+  init(_ flags: FlagValues, urls: [(flag: Flag, url: ListenURL)]) throws(FlagError) {
     var options = TLSOptions(.server)
     (options.minVersion, options.maxVersion) = try SecurityConfiguration.versions(flags)
     options.cipherSuites = try SecurityConfiguration.cipherSuites(flags, min: options.minVersion)
-    let years = Flag.integer(flags["self-signed-cert-validity"] ?? "1") ?? 0
-    guard (1...1_000).contains(years) || !(flags.isOn("auto-tls") || flags.isOn("peer-auto-tls")) else {
+    let years = Flag.integer(flags.text(.selfSignedCertValidity)) ?? 0
+    guard (1...1_000).contains(years) || !(flags.isOn(.autoTLS) || flags.isOn(.peerAutoTLS)) else {
       throw FlagError(description: "selfSignedCertValidity is invalid,it should be greater than 0")
     }
     self.years = years
@@ -26,38 +26,35 @@ struct SecurityConfiguration: Sendable {
       return
     }
     try checkFiles(flags, first)
-    func file(_ name: String) -> TLSFile? {
-      flags[name].flatMap { $0.isEmpty ? nil : TLSFile(flag: "--\(name)", path: $0) }
-    }
-    options.certificate = file("cert-file")
-    options.key = file("key-file")
-    options.trusted = file("trusted-ca-file")
-    options.revoked = file("client-crl-file")
-    options.hosts = flags.list("client-cert-allowed-hostname") ?? []
-    options.commonNames = flags.list("client-cert-allowed-cn") ?? []
+    options.certificate = flags.file(.certFile)
+    options.key = flags.file(.keyFile)
+    options.trusted = flags.file(.trustedCAFile)
+    options.revoked = flags.file(.clientCRLFile)
+    options.hosts = flags.list(.clientCertAllowedHostname)
+    options.commonNames = flags.list(.clientCertAllowedCN)
     options.verifies = options.trusted != nil
     self.options = options
     warnAboutPlaintext(flags, urls)
   }
 
-  private static let files = [
-    "cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-hostname",
-    "client-cert-allowed-cn", "auto-tls",
+  private static let files: [Flag] = [
+    .certFile, .keyFile, .clientCertAuth, .trustedCAFile, .clientCRLFile, .clientCertAllowedHostname,
+    .clientCertAllowedCN, .autoTLS,
   ]
 
   /// If no URL uses TLS, the TLS flags guarantee nothing, so they only cause warnings.
   private static func unused(_ flags: FlagValues) -> [FlagValues.Warning] {
     files.filter { flags.isSet($0) }.map {
       FlagValues.Warning(
-        message: "flag has no effect", name: "--\($0)", why: "no client URL begins with https:// or unixs://")
+        message: "flag has no effect", name: "\($0)", why: "no client URL begins with https:// or unixs://")
     }
   }
 
-  private mutating func checkFiles(_ flags: FlagValues, _ first: (flag: String, url: ListenURL)) throws(FlagError) {
-    let certificate = flags["cert-file"] ?? ""
-    let key = flags["key-file"] ?? ""
-    let requiresClientCertificates = flags.isOn("client-cert-auth")
-    if flags.isOn("auto-tls") {
+  private mutating func checkFiles(_ flags: FlagValues, _ first: (flag: Flag, url: ListenURL)) throws(FlagError) {
+    let certificate = flags.text(.certFile)
+    let key = flags.text(.keyFile)
+    let requiresClientCertificates = flags.isOn(.clientCertAuth)
+    if flags.isOn(.autoTLS) {
       isAutomatic = certificate.isEmpty && key.isEmpty
       if !isAutomatic {
         warnings.append(
@@ -68,7 +65,7 @@ struct SecurityConfiguration: Sendable {
     guard isAutomatic || !certificate.isEmpty || !key.isEmpty else {
       let url = first.url.texts.last ?? ""
       throw FlagError(
-        description: first.flag == "listen-metrics-urls"
+        description: first.flag == .listenMetricsURLs
           ? "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url \(url)"
           : "TLS key/cert (--cert-file, --key-file) must be provided for client url \(url) with HTTPS scheme")
     }
@@ -76,40 +73,40 @@ struct SecurityConfiguration: Sendable {
       throw FlagError(description: "KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
     }
     // etcd would use the system's root CAs, and so admit any client with a publicly issued certificate.
-    guard !requiresClientCertificates || !(flags["trusted-ca-file"] ?? "").isEmpty else {
+    guard !requiresClientCertificates || !flags.text(.trustedCAFile).isEmpty else {
       throw FlagError(
         description: "--client-cert-auth needs --trusted-ca-file, the CA that verifies client certificates")
     }
-    let rules = ["client-crl-file", "client-cert-allowed-hostname", "client-cert-allowed-cn"].filter(flags.isSet)
-    if let rule = rules.first, (flags["trusted-ca-file"] ?? "").isEmpty {
+    let rules = [Flag.clientCRLFile, .clientCertAllowedHostname, .clientCertAllowedCN].filter(flags.isSet)
+    if let rule = rules.first, flags.text(.trustedCAFile).isEmpty {
       throw FlagError(
-        description: "--\(rule) needs --trusted-ca-file: without it, client certificates are not requested")
+        description: "\(rule) needs --trusted-ca-file: without it, client certificates are not requested")
     }
   }
 
-  private mutating func warnAboutPlaintext(_ flags: FlagValues, _ urls: [(flag: String, url: ListenURL)]) {
+  private mutating func warnAboutPlaintext(_ flags: FlagValues, _ urls: [(flag: Flag, url: ListenURL)]) {
     for (flag, url) in urls where url.mode != .tls {
       let text = url.texts[0]
       if !isAutomatic {
         warnings.append(
           FlagValues.Warning(
             message: "scheme is http or unix while key and cert files are present; ignoring key and cert files",
-            name: "--\(flag)", why: "client-url \(text)"))
+            name: "\(flag)", why: "client-url \(text)"))
       }
       // --trusted-ca-file requires client certificates too, and --auto-tls has no warning above.
-      if flags.isOn("client-cert-auth") || (isAutomatic && flags.isSet("trusted-ca-file")) {
+      if flags.isOn(.clientCertAuth) || (isAutomatic && flags.isSet(.trustedCAFile)) {
         warnings.append(
           FlagValues.Warning(
             message:
               "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert auth for this URL",
-            name: "--\(flag)", why: "client-url \(text)"))
+            name: "\(flag)", why: "client-url \(text)"))
       }
     }
   }
 
   static func versions(_ flags: FlagValues) throws(FlagError) -> (min: TLSVersion, max: TLSVersion?) {
-    func version(_ name: String) throws(FlagError) -> TLSVersion? {
-      switch flags[name] ?? "" {
+    func version(_ flag: Flag) throws(FlagError) -> TLSVersion? {
+      switch flags.text(flag) {
       case "": return nil
       case "TLS1.2": return .v1_2
       case "TLS1.3": return .v1_3
@@ -117,8 +114,8 @@ struct SecurityConfiguration: Sendable {
         throw FlagError(description: "unexpected TLS version \"\(other)\" (must be one of: TLS1.2, TLS1.3)")
       }
     }
-    let min = try version("tls-min-version") ?? .v1_2
-    let max = try version("tls-max-version")
+    let min = try version(.tlsMinVersion) ?? .v1_2
+    let max = try version(.tlsMaxVersion)
     if let max, min > max {
       throw FlagError(description: "min version (TLS1.3) is greater than max version (TLS1.2)")
     }
@@ -126,7 +123,7 @@ struct SecurityConfiguration: Sendable {
   }
 
   static func cipherSuites(_ flags: FlagValues, min: TLSVersion) throws(FlagError) -> [CipherSuite] {
-    let names = flags.list("cipher-suites") ?? []
+    let names = flags.list(.cipherSuites)
     if min == .v1_3, !names.isEmpty {
       throw FlagError(description: "cipher suites cannot be configured when only TLS1.3 is enabled")
     }
@@ -142,4 +139,9 @@ struct SecurityConfiguration: Sendable {
     }
     return suites
   }
+}
+
+extension FlagValues {
+  /// Nil if the flag is not given, or is empty.
+  func file(_ flag: Flag) -> TLSFile? { isSet(flag) ? TLSFile(flag: "\(flag)", path: text(flag)) : nil }
 }

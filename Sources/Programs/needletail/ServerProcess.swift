@@ -16,6 +16,7 @@ import NeedletailTransport
 struct ServerProcess {
   let configuration: Configuration
   let logger: Logger
+  private var options: ServerOptions { configuration.options }
 
   /// Runs until a signal. Returns the process's exit status.
   func run() -> Int32 {
@@ -32,13 +33,13 @@ struct ServerProcess {
       "starting",
       metadata: [
         "name": "\(configuration.name)", "data-dir": "\(configuration.dataDirectory)", "version": "\(Version.program)",
-        "reactors": "\(configuration.reactors)",
+        "reactors": "\(options.reactors.count)",
       ])
-    if configuration.searchesOneByOne, nt_search_one_by_one(1) == 0 {
+    if options.headSearch == .scalar, nt_search_one_by_one(1) == 0 {
       logger.warning("--experimental-head-search has no effect: this CPU supports only one search method")
     }
-    HugePages.processSetting = configuration.hugePages
-    try DescriptorBudget.prepare(reactors: configuration.reactors)
+    HugePages.processSetting = options.hugePages
+    try DescriptorBudget.prepare(reactors: options.reactors.count)
     for warning in configuration.security.warnings + configuration.cluster.security.warnings
       + configuration.users.warnings
     { warning.log(logger) }
@@ -50,7 +51,7 @@ struct ServerProcess {
     let group: ReactorGroup
     do throws(ReactorError) {
       group = try ReactorGroup(
-        count: configuration.reactors, heldBytesMax: configuration.clientBufferBytes, secure: security?.listeners)
+        count: options.reactors.count, heldBytesMax: options.clientBufferBytes, secure: security?.listeners)
     } catch { throw .listen(error) }
     // Bind the ports first, so that a start that fails on a port in use creates no files.
     let reactors = try ReactorThreads(reactorOptions(security), group: group, logger: logger)
@@ -64,12 +65,12 @@ struct ServerProcess {
     let metrics = (0..<group.count).map { _ in ThreadMetrics() }
     let page = MetricsPage(
       node.status, figures: figures, group: group, threads: metrics, quotaBytes: quotaBytes, watch: node.watch.figures,
-      showsHandlingTimes: configuration.http.showsHandlingTimes, memberID: node.directory.identity.memberID,
+      showsHandlingTimes: options.http.showsHandlingTimes, memberID: node.directory.identity.memberID,
       peerSecurity: memberSecurity?.rules)
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
-      requestBytesMax: configuration.requestBytesMax, slowRequest_ms: configuration.slowRequest_ms,
-      http2: configuration.http2, http: httpOptions(reactors), usesCertificates: configuration.users.usesCertificates,
+      requestBytesMax: options.node.requestLimit, slowRequest_ms: options.slowRequest_ms,
+      http2: options.http2, http: httpOptions(reactors), usesCertificates: configuration.users.usesCertificates,
       metricsPage: page.render)
     try memberSecurity?.start()
     do { try node.start() } catch { throw .thread(error) }
@@ -96,7 +97,7 @@ struct ServerProcess {
     node.handOver()
     node.endWaitingCalls()
     // Stop the reactors first. The node still runs, so their in-flight writes get responses.
-    reactors.stop(within_ms: configuration.stop_ms)
+    reactors.stop(within_ms: options.stop_ms)
     security?.stop()
     node.stop()
     logger.info("stopped")
@@ -109,7 +110,8 @@ struct ServerProcess {
     _ replica: ReplicaSetup?
   ) throws(ServerError) -> Node {
     do throws(ServerError) {
-      var options = nodeOptions(reactors)
+      var options = self.options.node
+      options.member.clientURLs = ServedAddresses(configuration, reactors).advertised
       let start = ClusterStart(configuration, security, logger)
       (options.peerSecurity, options.replica) = (security, replica)
       if replica == nil {
@@ -137,13 +139,13 @@ struct ServerProcess {
 
   /// The quota as etcd reports it: 0 becomes the default, and a negative value is unchanged.
   private var quotaBytes: Int64 {
-    configuration.quotaBytes == 0 ? QuotaOptions.standardBytes : configuration.quotaBytes
+    options.node.quota.configuredBytes == 0 ? QuotaOptions.standardBytes : options.node.quota.configuredBytes
   }
 
   private func announceQuota() {
     let size: Logger.Metadata = ["quota-size-bytes": "\(quotaBytes)"]
     guard quotaBytes >= 0 else { return logger.info("disabled backend quota", metadata: size) }
-    guard configuration.quotaBytes > 0 else {
+    guard options.node.quota.configuredBytes > 0 else {
       return logger.info("enabled backend quota with default value", metadata: size)
     }
     if quotaBytes > QuotaOptions.suggestedBytesMax {
@@ -155,7 +157,7 @@ struct ServerProcess {
   }
 
   private func announceRequestLimit() {
-    let (asked, limit) = (configuration.configuredRequestBytes, configuration.requestBytesMax)
+    let (asked, limit) = (configuration.configuredRequestBytes, options.node.requestLimit)
     guard asked > Configuration.requestBytesRecommended else { return }
     let size: Logger.Metadata = [
       "max-request-bytes": "\(asked)", "recommended-request-bytes": "\(Configuration.requestBytesRecommended)",
@@ -188,10 +190,10 @@ struct ServerProcess {
     for refused in Set(transports.filter { $0.contains("refused") }) {
       logger.warning("io_uring is unavailable: falling back to epoll", metadata: ["reactor": "\(refused)"])
     }
-    if let wanted = configuration.connectionsMax, connectionsMax < wanted {
+    if connectionsMax < options.connectionsMax {
       logger.warning(
         "the limit of open files allows fewer connections than --max-connections: raise `ulimit -n` or LimitNOFILE=",
-        metadata: ["connections-max": "\(connectionsMax)", "wanted": "\(wanted)"])
+        metadata: ["connections-max": "\(connectionsMax)", "wanted": "\(options.connectionsMax)"])
     }
     logger.info(
       "ready to serve client requests",
@@ -219,54 +221,13 @@ struct ServerProcess {
 
   private func httpOptions(_ reactors: ReactorThreads) -> HTTPOptions {
     let served = ServedAddresses(configuration, reactors)
-    var options = configuration.http
+    var options = self.options.http
     options.roles = ListenerRoles(http: served.http.map(\.address), metrics: served.metrics.map(\.address))
     return options
   }
 
-  private func nodeOptions(_ reactors: ReactorThreads) -> NodeOptions {
-    var options = NodeOptions(dataDirectory: configuration.dataDirectory)
-    options.log.path = configuration.walPath
-    options.log.groupSize = configuration.walGroupBytes
-    options.log.groupsInFlight = configuration.walDepth
-    options.database.pageSize = configuration.pageBytes
-    options.walDirectory = configuration.walDirectory
-    options.checkpoint.bytes = configuration.checkpointBytes
-    options.checkpoint.entries = configuration.checkpointEntries
-    options.database.slack = configuration.slack
-    options.apply.slow_ms = configuration.slowApply_ms
-    options.apply.removalRows = configuration.compactionBatch
-    options.consensus.leases.ttlMin = configuration.leaseTTLMin
-    options.consensus.requestTimeout_ms = configuration.requestTimeout_ms
-    options.consensus.heartbeat_ms = configuration.cluster.heartbeat_ms
-    options.consensus.election_ms = configuration.cluster.election_ms
-    options.consensus.preVote = configuration.cluster.preVote
-    options.consensus.checksReconfiguration = configuration.cluster.checksReconfiguration
-    options.consensus.learnersMax = configuration.cluster.learnersMax
-    options.forcesNewCluster = configuration.cluster.forcesNewCluster
-    options.consensus.catchUpEntries = configuration.cluster.catchUpEntries
-    options.consensus.retainedBytes = configuration.cluster.retainedBytes
-    options.consensus.readsByLease = configuration.cluster.readsByLease
-    options.requestLimit = configuration.requestBytesMax
-    options.autoCompaction.mode = configuration.autoCompaction
-    options.comparison = configuration.cluster.comparison
-    options.txnOperationsMax = configuration.txnOperationsMax
-    options.servesV2 = configuration.servesV2
-    options.users = configuration.users.options
-    options.member.name = configuration.name
-    options.member.clientURLs = ServedAddresses(configuration, reactors).advertised
-    options.quota.configuredBytes = configuration.quotaBytes
-    options.warmsCache = configuration.warmsCache
-    options.scrub.rate_mib = configuration.scrubRate_mib
-    options.watch.progress_ms = configuration.watchProgress_ms
-    options.watch.allStreamsBytes = configuration.watchBufferBytes
-    return options
-  }
-
   private func reactorOptions(_ security: ServerSecurity?) -> ReactorOptions {
-    var options = ReactorOptions()
-    options.kind = configuration.reactorKind
-    options.count = configuration.reactors
+    var options = self.options.reactors
     let pages = configuration.httpAddresses + configuration.metricsAddresses
     options.addresses = (configuration.clientAddresses + pages).map(\.address)
     if let security {
@@ -275,12 +236,6 @@ struct ServerProcess {
       options.security =
         security.security(of: configuration.clientAddresses, protocols: calls)
         + security.security(of: pages, protocols: [.http1])
-    }
-    options.limits.balancing = configuration.balancing
-    options.limits.busyPoll_ns = configuration.busyPoll_ns
-    options.limits.connectionsPerAddress = configuration.connectionsPerAddress
-    if let connections = configuration.connectionsMax {
-      options.limits.connections = max(1, (connections + configuration.reactors - 1) / configuration.reactors)
     }
     return options
   }

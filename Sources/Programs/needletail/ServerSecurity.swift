@@ -31,7 +31,7 @@ final class ServerSecurity: @unchecked Sendable {
       options.key = TLSFile(flag: "--auto-tls", path: folder + "/key.pem")
     }
     endpoint = TLSEndpoint("client", options)
-    handshakes = HandshakePool(HandshakePool.Limits(threads: max(1, configuration.reactors / 2)))
+    handshakes = HandshakePool(HandshakePool.Limits(threads: max(1, configuration.options.reactors.count / 2)))
     let lines = LogRateLimiter()
     self.lines = lines
     listeners = SecureListeners(handshakes) { endpoint, peer, failure in

@@ -4,28 +4,28 @@ import NeedletailMessages
 import NeedletailServices
 
 struct UserConfiguration: Sendable {
-  private(set) var options = UserOptions()
   private(set) var warnings: [FlagValues.Warning] = []
+  private(set) var objections: [String] = []
   /// The common name of a client certificate is used as the user name. On a replica it never is.
   let usesCertificates: Bool
   /// The path of the private key that signs JWTs.
   private(set) var privateKeyPath: String?
 
-  init(_ flags: FlagValues) throws(FlagError) {
-    usesCertificates = flags.isOn("client-cert-auth") && !flags.isSet("replica-of")
-    let ttl = try flags.integer("auth-token-ttl", in: 0...Int(Int32.max)) ?? 0
-    if ttl > 0 { options.tokenTTL = ttl }
-    let cost = try flags.integer("bcrypt-cost", in: 0...1_000) ?? UserOptions.standardCost
-    if UserOptions.costs.contains(cost) {
-      options.bcryptCost = cost
-    } else {
+  init(_ flags: FlagValues, _ options: inout UserOptions) throws(FlagError) {
+    usesCertificates = flags.isOn(.clientCertAuth) && !flags.isSet(.replicaOf)
+    let costs = UserOptions.costs
+    if !costs.contains(options.bcryptCost) {
       warnings.append(
         FlagValues.Warning(
           message: "use default bcrypt cost instead of the invalid given cost", name: "--bcrypt-cost",
-          why: "\(cost) is not between \(UserOptions.costs.lowerBound) and \(UserOptions.costs.upperBound)"))
+          why: "\(options.bcryptCost) is not between \(costs.lowerBound) and \(costs.upperBound)"))
+      options.bcryptCost = UserOptions.standardCost
     }
-    options.passwordBytesMin = try flags.integer("auth-min-password-length", in: 0...72) ?? 0
-    options.tokens = try tokens(flags["auth-token"] ?? "simple")
+    do { options.tokens = try tokens(flags.text(.authToken)) } catch {
+      // An invalid JWT configuration must not fall back to simple tokens.
+      if flags.text(.authToken).hasPrefix("jwt") { throw error }
+      objections.append("\(error.description): use simple, which is the default, or jwt")
+    }
   }
 
   private mutating func tokens(_ text: String) throws(FlagError) -> UserOptions.Tokens {

@@ -5,8 +5,8 @@ import NeedletailServices
 extension FlagValues {
   /// In periodic mode, the retention is a number of hours, or a duration such as 30m or 1h30m. 0 disables compaction.
   func autoCompaction() throws(FlagError) -> AutoCompactionOptions.Mode {
-    let text = self["auto-compaction-retention"] ?? "0"
-    let mode = self["auto-compaction-mode"] ?? "periodic"
+    let text = self.text(.autoCompactionRetention)
+    let mode = self.text(.autoCompactionMode)
     switch mode {
     case "periodic":
       if let hours = UInt64(text) {
@@ -25,13 +25,5 @@ extension FlagValues {
     throw FlagError(
       description: "--auto-compaction-retention: invalid value '\(text)' for the mode \(mode): "
         + "expected hours or a duration (periodic), or a number of revisions (revision)")
-  }
-
-  func milliseconds(_ name: String, min: Int64 = 1) throws(FlagError) -> UInt64? {
-    guard let text = self[name] else { return nil }
-    guard let time = GoDuration(text)?.milliseconds, time >= min, time <= 1 << 40 else {
-      throw FlagError(description: "--\(name) takes a duration such as 500ms or 10m, not '\(text)'")
-    }
-    return UInt64(time)
   }
 }

@@ -58,7 +58,7 @@ struct CommandLineFlags {
           + "parse error")
     }
     // etcd merges repeated --feature-gates. For every other flag the last value counts.
-    let earlier = flag.name == "feature-gates" ? values[flag.name] : nil
+    let earlier = flag == .featureGates ? values[flag.name] : nil
     values[flag.name] = earlier.map { $0 + "," + value } ?? value
   }
 

@@ -10,7 +10,7 @@ struct FeatureGates {
 
   private enum Effect {
     /// Sets this boolean flag.
-    case flag(String)
+    case flag(Flag)
     /// The server always behaves as if the gate had this value.
     case fixed(Bool, why: String)
   }
@@ -18,9 +18,9 @@ struct FeatureGates {
   private static let alpha = "AllAlpha"
   private static let beta = "AllBeta"
   private static let gates = [
-    Gate(name: "CompactHashCheck", stage: alpha, effect: .flag("compact-hash-check-enabled")),
+    Gate(name: "CompactHashCheck", stage: alpha, effect: .flag(.compactHashCheckEnabled)),
     Gate(name: "FastLeaseKeepAlive", stage: beta, effect: .fixed(true, why: "lease renewal has one implementation")),
-    Gate(name: "InitialCorruptCheck", stage: alpha, effect: .flag("initial-corrupt-check")),
+    Gate(name: "InitialCorruptCheck", stage: alpha, effect: .flag(.initialCorruptCheck)),
     Gate(name: "LeaseCheckpoint", stage: alpha, effect: .fixed(true, why: "leases are always checkpointed")),
     Gate(name: "LeaseCheckpointPersist", stage: alpha, effect: .fixed(true, why: "checkpoints are always persisted")),
     Gate(name: "MaxLearners", stage: alpha, effect: .fixed(true, why: "--max-learners always applies")),
@@ -60,11 +60,11 @@ struct FeatureGates {
   func apply(to flags: inout [String: String]) throws(FlagError) {
     for gate in FeatureGates.gates {
       guard case .flag(let flag) = gate.effect else { continue }
-      let given = flags[flag].flatMap { Flag.boolean($0) }
+      let given = flags[flag.name].flatMap { Flag.boolean($0) }
       if let given, let value = values[gate.name], given != value {
-        throw FeatureGates.error("\(gate.name)=\(value) contradicts --\(flag)=\(given): remove one of them")
+        throw FeatureGates.error("\(gate.name)=\(value) contradicts \(flag)=\(given): remove one of them")
       }
-      if let value = given ?? value(of: gate) { flags[flag] = String(value) }
+      if let value = given ?? value(of: gate) { flags[flag.name] = String(value) }
     }
   }
 

@@ -1,8 +1,8 @@
-// The definition of one server flag: its names, type, default and help text.
+// The definition of one flag: its names, type, default, help text and destination.
 
 import NeedletailMessages
 
-struct Flag: Sendable {
+struct Flag: Sendable, Equatable, CustomStringConvertible {
   enum Kind: Sendable {
     case text
     case boolean
@@ -20,6 +20,22 @@ struct Flag: Sendable {
     case refused(String)
   }
 
+  struct Traits: OptionSet, Sendable {
+    let rawValue: UInt8
+
+    // Configuration generators for etcd write such values to mean "not set".
+    static let defaultWhenEmpty = Traits(rawValue: 1)
+    static let defaultWhenZero = Traits(rawValue: 2)
+    static let defaultWhenNegative = Traits(rawValue: 4)
+    /// The flag restricts access or detects corruption, so it is never ignored without a warning.
+    static let safetyCritical = Traits(rawValue: 8)
+    /// A replica rejects the flag.
+    static let memberOnly = Traits(rawValue: 16)
+  }
+
+  /// Validates a given value, and writes it to the flag's destination.
+  typealias Store = @Sendable (_ text: String, inout ServerOptions) throws(FlagError) -> Void
+
   let name: String
   /// The flag's names in other etcd releases.
   let aliases: [String]
@@ -28,9 +44,13 @@ struct Flag: Sendable {
   let standard: String
   let meaning: Meaning
   let help: String
+  let traits: Traits
+  /// Nil if the flag has no effect, or if `Configuration` combines it with other flags.
+  let store: Store?
 
   init(
-    _ name: String, _ kind: Kind, _ standard: String, aliases: [String] = [], _ meaning: Meaning, _ help: String
+    _ name: String, _ kind: Kind, _ standard: String, aliases: [String] = [], _ meaning: Meaning, _ help: String,
+    traits: Traits = [], store: Store? = nil
   ) {
     self.name = name
     self.aliases = aliases
@@ -38,15 +58,25 @@ struct Flag: Sendable {
     self.standard = standard
     self.meaning = meaning
     self.help = help
+    self.traits = traits
+    self.store = store
   }
 
-  init(_ name: String, _ kind: Kind, _ standard: String, aliases: [String] = [], _ help: String) {
-    self.init(name, kind, standard, aliases: aliases, .used, help)
+  init(
+    _ name: String, _ kind: Kind, _ standard: String, aliases: [String] = [], _ help: String, traits: Traits = [],
+    store: Store? = nil
+  ) {
+    self.init(name, kind, standard, aliases: aliases, .used, help, traits: traits, store: store)
   }
 
-  init(_ name: String, isSwitch: Bool = false, _ help: String) {
-    self.init(name, isSwitch ? .boolean : .text, "", help)
+  init(_ name: String, isSwitch: Bool = false, _ help: String, traits: Traits = []) {
+    self.init(name, isSwitch ? .boolean : .text, "", help, traits: traits)
   }
+
+  static func == (left: Flag, right: Flag) -> Bool { left.name == right.name }
+
+  /// The name with its dashes, for messages.
+  var description: String { "--" + name }
 
   /// Whether the flag can be given without a value.
   var isSwitch: Bool { kind == .boolean }
@@ -73,6 +103,13 @@ struct Flag: Sendable {
     case .integer: Flag.integer(text) == Flag.integer(standard)
     case .duration: GoDuration(text) == GoDuration(standard)
     }
+  }
+
+  /// Whether `text` means that the flag is not set.
+  func isUnset(by text: String) -> Bool {
+    let number = kind == .duration ? GoDuration(text).map { Int($0.nanoseconds) } : Flag.integer(text)
+    guard let number else { return text.isEmpty && traits.contains(.defaultWhenEmpty) }
+    return number <= 0 && traits.contains(number == 0 ? .defaultWhenZero : .defaultWhenNegative)
   }
 
   static func boolean(_ text: String) -> Bool? {

@@ -4,9 +4,7 @@ extension FlagTable {
   static let file = Group(
     title: "Configuration file",
     flags: [
-      Flag(
-        "config-file", .text, "",
-        "Path to a YAML configuration file. If set, all other flags and environment variables are ignored.")
+      .configFile
     ])
 
   private static let noTracing = "requests are not traced; slow requests are logged"
@@ -14,81 +12,42 @@ extension FlagTable {
   static let security = Group(
     title: "Security",
     flags: [
-      Flag(
-        "cert-file", .text, "",
-        "Path to the server certificate chain for https:// and unixs:// client URLs."),
-      Flag("key-file", .text, "", "Path to the private key of --cert-file."),
+      .certFile, .keyFile,
       Flag(
         "client-cert-file", .text, "", .idle("the JSON gateway runs inside the server and opens no connection"),
         "Certificate for the server's connections to itself."),
       Flag(
         "client-key-file", .text, "", .idle("--client-cert-file is not used"),
         "Path to the private key of --client-cert-file."),
-      Flag("client-cert-auth", .boolean, "false", "Require client certificates signed by --trusted-ca-file."),
-      Flag("client-crl-file", .text, "", "Path to the revocation list for client certificates."),
+      .clientCertAuth, .clientCRLFile, .clientCertAllowedHostname, .clientCertAllowedCN, .trustedCAFile, .autoTLS,
+      .peerCertFile, .peerKeyFile, .peerClientCertFile, .peerClientKeyFile, .peerClientCertAuth, .peerTrustedCAFile,
+      .peerCertAllowedCN, .peerCertAllowedHostname, .peerAutoTLS, .peerCRLFile, .peerSkipClientSANVerification,
+      .selfSignedCertValidity, .cipherSuites, .tlsMinVersion, .tlsMaxVersion,
       Flag(
-        "client-cert-allowed-hostname", .text, "",
-        "Comma-separated host names. A client certificate must be valid for one of them."),
-      Flag(
-        "client-cert-allowed-cn", .text, "", "Comma-separated common names allowed in client certificates."),
-      Flag(
-        "trusted-ca-file", .text, "",
-        "Path to the CA certificates that verify clients. If set, client certificates are required."),
-      Flag("auto-tls", .boolean, "false", "Generate a self-signed certificate for client URLs in the data directory."),
-      Flag(
-        "peer-cert-file", .text, "", "Path to the certificate chain for https:// peer URLs."),
-      Flag("peer-key-file", .text, "", "Path to the private key of --peer-cert-file."),
-      Flag("peer-client-cert-file", .text, "", "Path to a separate certificate for outgoing peer connections."),
-      Flag("peer-client-key-file", .text, "", "Path to the private key of --peer-client-cert-file."),
-      Flag(
-        "peer-client-cert-auth", .boolean, "false",
-        "Require peer certificates signed by --peer-trusted-ca-file."),
-      Flag(
-        "peer-trusted-ca-file", .text, "",
-        "Path to the CA certificates that verify peers. If set, peer certificates are required."),
-      Flag("peer-cert-allowed-cn", .text, "", "Comma-separated common names allowed in peer certificates."),
-      Flag(
-        "peer-cert-allowed-hostname", .text, "",
-        "Comma-separated host names. A peer certificate must be valid for one of them."),
-      Flag(
-        "peer-auto-tls", .boolean, "false",
-        "Generate a self-signed peer certificate in the data directory. Peers are not authenticated."),
-      Flag("peer-crl-file", .text, "", "Path to the revocation list for peer certificates."),
-      Flag(
-        "peer-skip-client-san-verification", .boolean, "false",
-        aliases: ["experimental-peer-skip-client-san-verification"],
-        "Do not check a peer's source address against its certificate."),
-      Flag("self-signed-cert-validity", .integer, "1", "Validity of generated certificates, in years."),
-      Flag(
-        "cipher-suites", .text, "", "Comma-separated TLS 1.2 cipher suites, by Go name, in order of preference."),
-      Flag("tls-min-version", .text, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
-      Flag("tls-max-version", .text, "", "Maximum TLS version: TLS1.2 or TLS1.3."),
-      Flag(
-        "cors", .text, "*",
+        "cors", allowList: \.http.origins,
         "Comma-separated origins allowed to use the JSON gateway (CORS). * or an empty value allows all."),
       Flag(
-        "host-whitelist", .text, "*",
+        "host-whitelist", allowList: \.http.hosts, ignoresCase: true,
         "Comma-separated host names accepted in HTTP requests. * or an empty value allows all."),
     ])
 
   static let auth = Group(
     title: "Authentication",
     flags: [
+      .authToken,
       Flag(
-        "auth-token", .text, "simple",
-        "Token type: simple, or jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m."),
-      Flag("auth-token-ttl", .integer, "300", "Seconds after which an unused simple token expires."),
-      Flag("bcrypt-cost", .integer, "10", "Cost of password hashing, from 4 to 31. Each step doubles the work."),
-      Flag("auth-min-password-length", .integer, "0", "Minimum length of a new password in bytes, up to 72."),
+        "auth-token-ttl", integer: \.node.users.tokenTTL, in: 0...Int(Int32.max),
+        "Seconds after which an unused simple token expires.", traits: .defaultWhenZero),
+      Flag(
+        "bcrypt-cost", integer: \.node.users.bcryptCost, in: 0...1_000,
+        "Cost of password hashing, from 4 to 31. Each step doubles the work."),
+      Flag(
+        "auth-min-password-length", integer: \.node.users.passwordBytesMin, in: 0...72,
+        "Minimum length of a new password in bytes, up to 72."),
     ])
 
-  /// Whether the flag restricts access or detects corruption. Such a setting is never dropped without a warning.
   static func isSafetyCritical(_ flag: Flag) -> Bool {
-    let others = [
-      "enable-grpc-gateway", "feature-gates", "initial-corrupt-check", "corrupt-check-time",
-      "compact-hash-check-enabled", "listen-client-urls", "listen-client-http-urls", "listen-peer-urls",
-    ]
-    return others.contains(flag.name) || (security.flags + auth.flags).contains { $0.name == flag.name }
+    flag.traits.contains(.safetyCritical) || security.flags.contains(flag) || auth.flags.contains(flag)
   }
 
   static let monitoring = Group(
@@ -97,12 +56,7 @@ extension FlagTable {
       Flag(
         "enable-pprof", .boolean, "false",
         .idle("there is no Go runtime; profile the server with perf"), "Serve Go runtime profiles."),
-      Flag(
-        "metrics", .text, "basic",
-        "Level of detail of /metrics: basic, or extensive to add a latency histogram for each method."),
-      Flag(
-        "listen-metrics-urls",
-        "Additional URLs that serve only metrics and health checks: http://host:port or unix://path."),
+      .metrics, .listenMetricsURLs,
       Flag(
         "enable-distributed-tracing", .boolean, "false", aliases: ["experimental-enable-distributed-tracing"],
         .idle(noTracing), "Trace requests with OpenTelemetry."),
@@ -124,16 +78,7 @@ extension FlagTable {
   static let logging = Group(
     title: "Logging",
     flags: [
-      Flag("log-level", .text, "info", "Minimum log level: debug, info, warn, error, panic or fatal."),
-      Flag(
-        "log-outputs", .text, "default", aliases: ["log-output"],
-        "Comma-separated log destinations: default (stderr), stderr, stdout or file paths."),
-      Flag(
-        "log-format", .text, "console",
-        "Log format: console for plain text, or json for one object per line, as in etcd."),
-      Flag(
-        "logger", .text, "console", "Sets the default of --log-format: zap selects json, capnslog console."),
-      Flag("debug", .boolean, "false", "Same as --log-level debug."),
+      .logLevel, .logOutputs, .logFormat, .logger, .debug,
       Flag(
         "log-package-levels", .text, "", .idle("--log-level applies to all components"),
         "Log levels of individual packages."),
@@ -151,7 +96,9 @@ extension FlagTable {
   static let past = Group(
     title: "Flags of earlier etcd releases",
     flags: [
-      Flag("proxy", .text, "off", .refused(noProxy), "Mode of the v2 proxy: off, readonly or on."),
+      Flag(
+        "proxy", .text, "off", .refused(noProxy), "Mode of the v2 proxy: off, readonly or on.",
+        traits: .defaultWhenEmpty),
       Flag(
         "proxy-failure-wait", .integer, "5000", .idle(noProxy),
         "Milliseconds for which the v2 proxy avoids a failed endpoint."),
@@ -166,4 +113,78 @@ extension FlagTable {
         .refused("v2 keys are kept in a separate store; use --enable-v2"),
         "Serve the v2 API from a prefix of the v3 store."),
     ])
+}
+
+// The flags that other code refers to.
+extension Flag {
+  static let configFile = Flag(
+    "config-file", .text, "",
+    "Path to a YAML configuration file. If set, all other flags and environment variables are ignored.")
+  static let certFile = Flag(
+    "cert-file", .text, "", "Path to the server certificate chain for https:// and unixs:// client URLs.")
+  static let keyFile = Flag("key-file", .text, "", "Path to the private key of --cert-file.")
+  static let clientCertAuth = Flag(
+    "client-cert-auth", .boolean, "false", "Require client certificates signed by --trusted-ca-file.")
+  static let clientCRLFile = Flag("client-crl-file", .text, "", "Path to the revocation list for client certificates.")
+  static let clientCertAllowedHostname = Flag(
+    "client-cert-allowed-hostname", .text, "",
+    "Comma-separated host names. A client certificate must be valid for one of them.")
+  static let clientCertAllowedCN = Flag(
+    "client-cert-allowed-cn", .text, "", "Comma-separated common names allowed in client certificates.")
+  static let trustedCAFile = Flag(
+    "trusted-ca-file", .text, "",
+    "Path to the CA certificates that verify clients. If set, client certificates are required.")
+  static let autoTLS = Flag(
+    "auto-tls", .boolean, "false", "Generate a self-signed certificate for client URLs in the data directory.")
+  static let peerCertFile = Flag("peer-cert-file", .text, "", "Path to the certificate chain for https:// peer URLs.")
+  static let peerKeyFile = Flag("peer-key-file", .text, "", "Path to the private key of --peer-cert-file.")
+  static let peerClientCertFile = Flag(
+    "peer-client-cert-file", .text, "", "Path to a separate certificate for outgoing peer connections.")
+  static let peerClientKeyFile = Flag(
+    "peer-client-key-file", .text, "", "Path to the private key of --peer-client-cert-file.")
+  static let peerClientCertAuth = Flag(
+    "peer-client-cert-auth", .boolean, "false", "Require peer certificates signed by --peer-trusted-ca-file.")
+  static let peerTrustedCAFile = Flag(
+    "peer-trusted-ca-file", .text, "",
+    "Path to the CA certificates that verify peers. If set, peer certificates are required.")
+  static let peerCertAllowedCN = Flag(
+    "peer-cert-allowed-cn", .text, "", "Comma-separated common names allowed in peer certificates.")
+  static let peerCertAllowedHostname = Flag(
+    "peer-cert-allowed-hostname", .text, "",
+    "Comma-separated host names. A peer certificate must be valid for one of them.")
+  static let peerAutoTLS = Flag(
+    "peer-auto-tls", .boolean, "false",
+    "Generate a self-signed peer certificate in the data directory. Peers are not authenticated.")
+  static let peerCRLFile = Flag("peer-crl-file", .text, "", "Path to the revocation list for peer certificates.")
+  static let peerSkipClientSANVerification = Flag(
+    "peer-skip-client-san-verification", .boolean, "false", aliases: ["experimental-peer-skip-client-san-verification"],
+    "Do not check a peer's source address against its certificate.")
+  static let selfSignedCertValidity = Flag(
+    "self-signed-cert-validity", .integer, "1", "Validity of generated certificates, in years.")
+  static let cipherSuites = Flag(
+    "cipher-suites", .text, "", "Comma-separated TLS 1.2 cipher suites, by Go name, in order of preference.")
+  static let tlsMinVersion = Flag("tls-min-version", .text, "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3.")
+  static let tlsMaxVersion = Flag("tls-max-version", .text, "", "Maximum TLS version: TLS1.2 or TLS1.3.")
+  static let authToken = Flag(
+    "auth-token", .text, "simple", "Token type: simple, or jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m.")
+  static let metrics = Flag(
+    "metrics", .text, "basic",
+    "Level of detail of /metrics: basic, or extensive to add a latency histogram for each method.",
+    traits: .defaultWhenEmpty)
+  static let listenMetricsURLs = Flag(
+    "listen-metrics-urls", "Additional URLs that serve only metrics and health checks: http://host:port or unix://path."
+  )
+  static let logLevel = Flag(
+    "log-level", .text, "info", "Minimum log level: debug, info, warn, error, panic or fatal.",
+    traits: .defaultWhenEmpty)
+  static let logOutputs = Flag(
+    "log-outputs", .text, "default", aliases: ["log-output"],
+    "Comma-separated log destinations: default (stderr), stderr, stdout or file paths.")
+  static let logFormat = Flag(
+    "log-format", .text, "console", "Log format: console for plain text, or json for one object per line, as in etcd.",
+    traits: .defaultWhenEmpty)
+  static let logger = Flag(
+    "logger", .text, "console", "Sets the default of --log-format: zap selects json, capnslog console.",
+    traits: .defaultWhenEmpty)
+  static let debug = Flag("debug", .boolean, "false", "Same as --log-level debug.")
 }

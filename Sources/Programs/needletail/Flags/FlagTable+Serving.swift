@@ -1,39 +1,31 @@
 // The flag groups for the member, clustering and tuning, and the unsafe and Needletail-specific flags.
+import NeedletailMessages
+import NeedletailTransport
 
 extension FlagTable {
   static let member = Group(
     title: "Member",
     flags: [
-      Flag("name", .text, "default", "Name of this member."),
-      Flag("data-dir", .text, "${name}.needletail", "Path to the data directory."),
-      Flag("wal-dir", "Path to a separate directory for the write-ahead log (WAL)."),
+      Flag("name", text: \.node.member.name, "Name of this member.", traits: .defaultWhenEmpty),
+      .dataDir, .walDir,
       Flag(
-        "snapshot-count", .integer, "0",
+        "snapshot-count", integer: \.node.checkpoint.entries, in: 0...Int.max,
         "Maximum number of writes between checkpoints. With 0, only size and time trigger a checkpoint."),
       Flag(
-        "heartbeat-interval", .integer, "100",
+        "heartbeat-interval", integer: \.node.consensus.heartbeat_ms, in: 1...1 << 30,
         "Milliseconds between the leader's heartbeats."),
       Flag(
-        "election-timeout", .integer, "1000",
+        "election-timeout", integer: \.node.consensus.election_ms, in: 1...1 << 30,
         "Milliseconds without a heartbeat before an election starts. "
           + "The minimum lease TTL is 1.5 times this value, rounded up to seconds."),
       Flag(
         "initial-election-tick-advance", .boolean, "true",
         .idle("a single-member cluster elects itself at once; other members wait for the election timeout"),
         "Shorten the first election timeout after startup."),
+      .listenPeerURLs, .listenClientURLs, .listenClientHTTPURLs,
       Flag(
-        "listen-peer-urls", .text, "http://localhost:2380",
-        "Comma-separated URLs to listen on for peers: http://host:port or https://host:port."),
-      Flag(
-        "listen-client-urls", .text, "http://127.0.0.1:2379",
-        "Comma-separated URLs to listen on for clients: http://host:port or unix://path, and https:// or "
-          + "unixs:// for TLS."),
-      Flag(
-        "listen-client-http-urls",
-        "URLs that serve only HTTP: the JSON gateway, health checks and metrics. "
-          + "If set, the client URLs do not serve HTTP/1."),
-      Flag(
-        "enable-grpc-gateway", .boolean, "true", "Serve the JSON gateway under /v3/. If false, it returns 404."),
+        "enable-grpc-gateway", boolean: \.http.servesGateway,
+        "Serve the JSON gateway under /v3/. If false, it returns 404.", traits: .safetyCritical),
       Flag(
         "max-snapshots", .integer, "5", .idle("the database is checkpointed in place, so no snapshot files accumulate"),
         "Maximum number of snapshot files to retain."),
@@ -41,9 +33,9 @@ extension FlagTable {
         "max-wals", .integer, "5", .idle("WAL segments are recycled after a checkpoint"),
         "Maximum number of WAL files to retain."),
       Flag(
-        "quota-backend-bytes", .integer, "0",
+        "quota-backend-bytes", integer: \.node.quota.configuredBytes, in: Int.min...Int.max,
         "Database bytes in use at which the NOSPACE alarm is raised. 0 means 2 GiB. "
-          + "A negative value disables the quota."),
+          + "A negative value disables the quota.", traits: .memberOnly),
       Flag(
         "backend-batch-interval", .duration, "0", .idle("writes are committed as soon as they are durable"),
         "Maximum time before a backend commit."),
@@ -53,22 +45,22 @@ extension FlagTable {
       Flag(
         "backend-bbolt-freelist-type", .text, "map", aliases: ["experimental-backend-bbolt-freelist-type"],
         .idle("there is no bbolt; free pages are tracked in bitmaps"), "Type of bbolt's freelist."),
-      Flag("max-txn-ops", .integer, "128", "Maximum number of operations in a transaction."),
       Flag(
-        "max-request-bytes", .integer, "1572864",
-        "Maximum size of a write request in bytes, up to 60 MiB. A gRPC message may be 512 KiB larger."),
+        "max-txn-ops", integer: \.node.txnOperationsMax, in: 1...1 << 20,
+        "Maximum number of operations in a transaction.", traits: .defaultWhenZero),
       Flag(
-        "max-concurrent-streams", .integer, "4294967295",
-        "Maximum number of concurrent gRPC streams per connection. "
-          + "If set, it also limits concurrent JSON gateway calls."),
+        "max-request-bytes", integer: \.node.requestLimit, in: 1...Int.max,
+        "Maximum size of a write request in bytes, up to 60 MiB. A gRPC message may be 512 KiB larger.",
+        traits: .defaultWhenZero),
+      .maxConcurrentStreams,
       Flag(
-        "grpc-keepalive-min-time", .duration, "5s",
+        "grpc-keepalive-min-time", milliseconds: \.http2.pingInterval_ms, zero: 0,
         "Minimum interval between the pings of a gRPC client with active calls."),
       Flag(
-        "grpc-keepalive-interval", .duration, "2h",
+        "grpc-keepalive-interval", milliseconds: \.http2.keepAlive_ms, zero: Flag.never_ms,
         "Interval at which idle gRPC connections are pinged. 0 disables pings."),
       Flag(
-        "grpc-keepalive-timeout", .duration, "20s",
+        "grpc-keepalive-timeout", milliseconds: \.http2.keepAliveTimeout_ms, zero: Flag.never_ms,
         "Time to wait for the response to a ping before closing the connection. 0 disables the timeout."),
       Flag(
         "socket-reuse-port", .boolean, "false", .idle("ports are not shared between servers"),
@@ -86,43 +78,32 @@ extension FlagTable {
     title: "Clustering",
     flags: [
       Flag(
-        "initial-advertise-peer-urls", .text, "http://localhost:2380",
-        "Comma-separated peer URLs of this member, advertised to the other members."),
+        "initial-advertise-peer-urls", list: \.plan.peerURLs,
+        "Comma-separated peer URLs of this member, advertised to the other members.", traits: .memberOnly),
+      .initialCluster, .initialClusterState,
       Flag(
-        "initial-cluster", .text, "default=http://localhost:2380",
-        "Members that bootstrap the cluster, as comma-separated name=URL entries."),
-      Flag(
-        "initial-cluster-state", .text, "new",
-        "Use new to bootstrap a cluster, or existing to join one after member add."),
-      Flag(
-        "initial-cluster-token", .text, "etcd-cluster",
-        "Token that distinguishes this cluster from others during bootstrap."),
-      Flag(
-        "advertise-client-urls", .text, "the listen URLs",
-        "Comma-separated client URLs of this member, advertised to clients."),
+        "initial-cluster-token", text: \.plan.token,
+        "Token that distinguishes this cluster from others during bootstrap.", traits: .memberOnly),
+      .advertiseClientURLs,
       Flag("discovery", .text, "", .refused(noDiscovery), "URL of a v2 discovery service."),
       Flag("discovery-endpoints", .text, "", .refused(noDiscovery), "Endpoints of a v3 discovery service."),
       Flag("discovery-token", .text, "", .refused(noDiscovery), "Cluster token for a v3 discovery service."),
-      Flag("discovery-srv", .text, "", "Domain whose DNS SRV records list the members that bootstrap the cluster."),
-      Flag("discovery-srv-name", .text, "", "Suffix of the DNS SRV service name used by --discovery-srv."),
+      .discoverySRV, .discoverySRVName,
       Flag(
-        "strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
+        "strict-reconfig-check", boolean: \.node.consensus.checksReconfiguration,
+        "Reject membership changes that would cause a loss of quorum."),
       Flag(
-        "pre-vote", .boolean, "true",
+        "pre-vote", boolean: \.node.consensus.preVote,
         "Run Raft's pre-vote phase, so that a rejoining member does not disrupt the leader."),
+      .autoCompactionRetention, .autoCompactionMode,
       Flag(
-        "auto-compaction-retention", .text, "0",
-        "History to retain: hours or a duration in periodic mode, a number of revisions in revision mode. "
-          + "0 disables automatic compaction."),
-      Flag(
-        "auto-compaction-mode", .text, "periodic",
-        "Interpretation of --auto-compaction-retention: periodic or revision."),
-      Flag("enable-v2", .boolean, "false", "Serve the v2 API. Its keys are separate from the v3 keys."),
+        "enable-v2", boolean: \.node.servesV2, "Serve the v2 API. Its keys are separate from the v3 keys.",
+        traits: .memberOnly),
       Flag(
         "v2-deprecation", .text, "not-yet", .idle("only --enable-v2 controls the v2 API"),
         "Deprecation stage of the v2 API."),
       Flag(
-        "max-learners", .integer, "1", aliases: ["experimental-max-learners"],
+        "max-learners", integer: \.node.consensus.learnersMax, in: 0...1_000, aliases: ["experimental-max-learners"],
         "Maximum number of learners in the cluster."),
     ] + discoveryOptions)
 
@@ -148,17 +129,21 @@ extension FlagTable {
     title: "Tuning",
     flags: [
       Flag(
-        "watch-progress-notify-interval", .duration, "10m", aliases: ["experimental-watch-progress-notify-interval"],
-        "Interval of progress notifications on idle watches that request them."),
+        "watch-progress-notify-interval", milliseconds: \.node.watch.progress_ms,
+        aliases: ["experimental-watch-progress-notify-interval"],
+        "Interval of progress notifications on idle watches that request them.", traits: .defaultWhenZero),
       Flag(
-        "warning-apply-duration", .duration, "100ms", aliases: ["experimental-warning-apply-duration"],
-        "Log and count commits that take longer than this."),
+        "warning-apply-duration", milliseconds: \.node.apply.slow_ms, aliases: ["experimental-warning-apply-duration"],
+        "Log and count commits that take longer than this.", traits: .defaultWhenZero),
       Flag(
-        "warning-unary-request-duration", .duration, "300ms",
-        aliases: ["experimental-warning-unary-request-duration"], "Log requests that take longer than this."),
+        "warning-unary-request-duration", milliseconds: \.slowRequest_ms,
+        aliases: ["experimental-warning-unary-request-duration"], "Log requests that take longer than this.",
+        traits: .defaultWhenZero),
       Flag(
-        "compaction-batch-limit", .integer, "1000", aliases: ["experimental-compaction-batch-limit"],
-        "Maximum number of revisions removed in one compaction batch."),
+        "compaction-batch-limit", integer: \.node.apply.removalRows, in: 1...1 << 30,
+        aliases: ["experimental-compaction-batch-limit"],
+        "Maximum number of revisions removed in one compaction batch.",
+        traits: [.defaultWhenZero, .defaultWhenNegative]),
       Flag(
         "compaction-sleep-interval", .duration, "10ms", aliases: ["experimental-compaction-sleep-interval"],
         .idle("compaction adapts its pace to the load"), "Pause between compaction batches."),
@@ -169,27 +154,26 @@ extension FlagTable {
         "enable-lease-checkpoint-persist", .boolean, "true",
         aliases: ["experimental-enable-lease-checkpoint-persist"], .idle("lease checkpoints are always persisted"),
         "Persist lease checkpoints across restarts."),
+      .initialCorruptCheck,
       Flag(
-        "initial-corrupt-check", .boolean, "false", aliases: ["experimental-initial-corrupt-check"],
-        "Compare this member's data with its peers' before serving clients, and exit if it differs."),
-      Flag(
-        "corrupt-check-time", .duration, "0", aliases: ["experimental-corrupt-check-time"],
+        "corrupt-check-time", milliseconds: \.node.comparison.interval_ms, zero: 0,
+        aliases: ["experimental-corrupt-check-time"],
         "Interval at which the leader compares the members' hashes. "
-          + "A CORRUPT alarm is raised for a member whose hash differs. 0 disables the check."),
+          + "A CORRUPT alarm is raised for a member whose hash differs. 0 disables the check.", traits: .safetyCritical),
+      .compactHashCheckEnabled,
       Flag(
-        "compact-hash-check-enabled", .boolean, "false", aliases: ["experimental-compact-hash-check-enabled"],
-        "Compare the members' hashes after compactions."),
-      Flag(
-        "compact-hash-check-time", .duration, "1m", aliases: ["experimental-compact-hash-check-time"],
-        "Interval at which the leader checks for new compactions to compare."),
+        "compact-hash-check-time", milliseconds: \.node.comparison.compactions_ms,
+        aliases: ["experimental-compact-hash-check-time"],
+        "Interval at which the leader checks for new compactions to compare.", traits: .defaultWhenZero),
       Flag(
         "downgrade-check-time", .duration, "5s", aliases: ["experimental-downgrade-check-time"],
         .idle("there is no version to downgrade to"),
         "Interval between checks of the downgrade status."),
       Flag(
-        "snapshot-catchup-entries", .integer, "100000",
+        "snapshot-catchup-entries", integer: \.node.consensus.catchUpEntries, in: 1...1 << 30,
         aliases: ["experimental-snapshot-catchup-entries", "experimental-snapshot-catch-up-entries"],
-        "Number of log entries kept in memory for lagging followers. Older entries are read from the WAL."),
+        "Number of log entries kept in memory for lagging followers. Older entries are read from the WAL.",
+        traits: .defaultWhenZero),
       Flag(
         "bootstrap-defrag-threshold-megabytes", .integer, "0",
         aliases: ["experimental-bootstrap-defrag-threshold-megabytes"],
@@ -205,18 +189,16 @@ extension FlagTable {
         "txn-mode-write-with-shared-buffer", .boolean, "true",
         aliases: ["experimental-txn-mode-write-with-shared-buffer"], .idle("there is no such buffer"),
         "Use a shared buffer in write transactions."),
-      Flag(
-        "feature-gates", .text, "",
-        "Comma-separated etcd feature gates, each NAME=true or NAME=false. "
-          + "InitialCorruptCheck sets --initial-corrupt-check. CompactHashCheck sets --compact-hash-check-enabled."),
+      .featureGates,
     ])
 
   static let unsafe = Group(
     title: "Unsafe",
     flags: [
       Flag(
-        "force-new-cluster", .boolean, "false",
-        "Create a single-member cluster from this member's data. Use it only after a permanent loss of quorum."),
+        "force-new-cluster", boolean: \.node.forcesNewCluster,
+        "Create a single-member cluster from this member's data. Use it only after a permanent loss of quorum.",
+        traits: .memberOnly),
       Flag(
         "unsafe-no-fsync", .boolean, "false", .idle("acknowledged writes are always durable"),
         "Acknowledge writes before they are durable."),
@@ -226,66 +208,142 @@ extension FlagTable {
     title: "Needletail-specific",
     flags: [
       Flag(
-        "checkpoint-mib", .integer, "64", "Maximum MiB of writes between checkpoints."),
+        "checkpoint-mib", integer: \.node.checkpoint.bytes, in: 1...1 << 20, unit: 1 << 20,
+        "Maximum MiB of writes between checkpoints."),
+      // With more than 100% slack, the file would qualify for shrinking.
       Flag(
-        "experimental-backend-slack-percent", .integer, "0",
+        "experimental-backend-slack-percent", integer: \.slackPercent, in: 0...100,
         "Extra free space allowed in the database file, as a percentage of the data (0 to 100). "
           + "It makes heavy writes more sequential."),
-      Flag("reactors", .integer, "one for each CPU, at most 32", "Threads that serve connections."),
       Flag(
-        "reactor", .text, "auto",
+        "reactors", integer: \.reactors.count, in: 1...64, standard: "one for each CPU, at most 32",
+        "Threads that serve connections."),
+      Flag(
+        "reactor", choice: \.reactors.kind,
         "I/O method of these threads: auto, io_uring or epoll. auto avoids io_uring if it would show as iowait."),
       Flag(
         "busy-poll", .duration, "0",
         "Time for which a reactor polls before it sleeps, up to 1ms. Try 50us. "
-          + "Polling lowers latency and costs CPU time."),
+          + "Polling lowers latency and costs CPU time.", store: storeBusyPoll),
       Flag(
-        "experimental-balancing", .text, "load",
+        "experimental-balancing", choice: \.reactors.limits.balancing,
         "When connections move between reactors: load (away from a busy reactor), never, or always (for tests)."),
-      Flag("wal-io", .text, "auto", "I/O method of the WAL: auto, io_uring or pwritev2."),
+      Flag("wal-io", choice: \.node.log.path, "I/O method of the WAL: auto, io_uring or pwritev2."),
       Flag(
-        "huge-pages", .text, "auto",
+        "huge-pages", choice: \.hugePages,
         "When to cache the database file in huge pages: auto (if they suit the kernel and the file system), "
           + "always or never."),
-      Flag("max-connections", .integer, "16384 for each reactor", "Maximum number of client connections."),
       Flag(
-        "max-connections-per-address", .integer, "0",
+        "max-connections", integer: \.connectionsMax, in: 1...1 << 20,
+        standard: "\(ServerOptions.standard.reactors.limits.connections) for each reactor",
+        "Maximum number of client connections."),
+      Flag(
+        "max-connections-per-address", integer: \.reactors.limits.connectionsPerAddress, in: 0...1 << 20,
         "Maximum number of client connections from one IPv4 address or IPv6 /64 network. 0 means no limit."),
+      .maxClientBufferBytes,
       Flag(
-        "max-client-buffer-bytes", .integer,
-        "a sixteenth of the memory, 16 MiB to 512 MiB, and at least 6 times --max-request-bytes",
-        "Maximum bytes of gRPC streams, incomplete requests and unread responses of all clients. "
-          + "The first 64 KiB of each client are exempt."),
-      Flag(
-        "max-watch-buffer-bytes", .integer, "a sixteenth of the memory, 16 MiB to 256 MiB",
+        "max-watch-buffer-bytes", integer: \.node.watch.allStreamsBytes, in: 1 << 20...1 << 40,
+        standard: "a sixteenth of the memory, 16 MiB to 256 MiB",
         "Maximum bytes of events buffered for all watch streams. Each stream can always buffer 4 KiB."),
       Flag(
-        "experimental-page-size", .integer, "4096",
+        "experimental-page-size", integer: \.node.database.pageSize, in: 4_096...65_536,
+        mustBe: ("a power of two", { $0.nonzeroBitCount == 1 }),
         "Page size of a new database in bytes: a power of two from 4096 to 65536. "
           + "An existing database keeps its page size."),
       Flag(
-        "experimental-head-search", .text, "auto",
+        "experimental-head-search", choice: \.headSearch,
         "Key search within a page: auto uses SIMD instructions if the CPU has them, and scalar does not."),
       Flag(
-        "experimental-wal-group-kib", .integer, "1024", "Maximum size of one WAL write in KiB. Must be a multiple of 4."
-      ),
+        "experimental-wal-group-kib", integer: \.node.log.groupSize, in: 4...32 << 10, unit: 1 << 10,
+        mustBe: ("a multiple of 4", { $0 % 4 == 0 }), "Maximum size of one WAL write in KiB. Must be a multiple of 4."),
       Flag(
-        "experimental-wal-depth", .integer, "4", "Maximum number of WAL writes in flight. With pwritev2 it is always 1."
-      ),
+        "experimental-wal-depth", integer: \.node.log.groupsInFlight, in: 1...64,
+        "Maximum number of WAL writes in flight. With pwritev2 it is always 1."),
       Flag(
-        "experimental-log-retention-mib", .integer, "1024",
+        "experimental-log-retention-mib", integer: \.node.consensus.retainedBytes, in: 0...1 << 16, unit: 1 << 20,
         "MiB of WAL that the leader retains for lagging followers. "
           + "A follower that needs older entries receives a snapshot."),
       Flag(
-        "experimental-lease-reads", .boolean, "false",
+        "experimental-lease-reads", boolean: \.node.consensus.readsByLease,
         "Serve linearizable reads under a leader lease, without contacting a quorum. Set it on all members. "
           + "It relies on bounded clock drift."),
       Flag(
-        "experimental-scrub-rate", .integer, "8",
+        "experimental-scrub-rate", integer: \.node.scrub.rate_mib, in: 0...1 << 20,
         "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
       Flag(
-        "experimental-warm-cache", .boolean, "true",
+        "experimental-warm-cache", boolean: \.node.warmsCache,
         "Read the database into the page cache in the background at startup, if it fits in half of the memory."),
-      Flag("stop-timeout", .integer, "5000", "Milliseconds to wait for in-flight requests at shutdown."),
+      Flag(
+        "stop-timeout", integer: \.stop_ms, in: 0...3_600_000,
+        "Milliseconds to wait for in-flight requests at shutdown."),
     ])
+
+  private static func storeBusyPoll(_ text: String, _ options: inout ServerOptions) throws(FlagError) {
+    guard let time = GoDuration(text)?.nanoseconds, (0...1_000_000).contains(time) else {
+      throw FlagError(description: "--busy-poll takes a duration from 0 to 1ms, such as 50us, not '\(text)'")
+    }
+    options.reactors.limits.busyPoll_ns = UInt64(time)
+  }
+}
+
+// The flags that other code refers to.
+extension Flag {
+  static let dataDir = Flag(
+    "data-dir", .text, "${name}.needletail", "Path to the data directory.", traits: .defaultWhenEmpty)
+  static let walDir = Flag(
+    "wal-dir", "Path to a separate directory for the write-ahead log (WAL).", traits: .memberOnly)
+  static let listenPeerURLs = Flag(
+    "listen-peer-urls", .text, ListenURL(ClusterConfiguration.defaultListener).texts[0],
+    "Comma-separated URLs to listen on for peers: http://host:port or https://host:port.",
+    traits: [.safetyCritical, .memberOnly])
+  static let listenClientURLs = Flag(
+    "listen-client-urls", .text, "http://127.0.0.1:2379",
+    "Comma-separated URLs to listen on for clients: http://host:port or unix://path, and https:// or "
+      + "unixs:// for TLS.", traits: .safetyCritical)
+  static let listenClientHTTPURLs = Flag(
+    "listen-client-http-urls",
+    "URLs that serve only HTTP: the JSON gateway, health checks and metrics. "
+      + "If set, the client URLs do not serve HTTP/1.", traits: .safetyCritical)
+  static let maxConcurrentStreams = Flag(
+    "max-concurrent-streams", integer: \.http2.streams, in: 1...Int(UInt32.max),
+    "Maximum number of concurrent gRPC streams per connection. "
+      + "If set, it also limits concurrent JSON gateway calls.", traits: .defaultWhenZero)
+  static let initialCluster = Flag(
+    "initial-cluster", .text, "default=http://localhost:2380",
+    "Members that bootstrap the cluster, as comma-separated name=URL entries.", traits: .memberOnly)
+  static let initialClusterState = Flag(
+    "initial-cluster-state", .text, "new", "Use new to bootstrap a cluster, or existing to join one after member add.",
+    traits: [.defaultWhenEmpty, .memberOnly])
+  static let advertiseClientURLs = Flag(
+    "advertise-client-urls", .text, "the listen URLs",
+    "Comma-separated client URLs of this member, advertised to clients.")
+  static let discoverySRV = Flag(
+    "discovery-srv", .text, "", "Domain whose DNS SRV records list the members that bootstrap the cluster.")
+  static let discoverySRVName = Flag(
+    "discovery-srv-name", .text, "", "Suffix of the DNS SRV service name used by --discovery-srv.")
+  static let autoCompactionRetention = Flag(
+    "auto-compaction-retention", .text, "0",
+    "History to retain: hours or a duration in periodic mode, a number of revisions in revision mode. "
+      + "0 disables automatic compaction.", traits: [.defaultWhenEmpty, .memberOnly])
+  static let autoCompactionMode = Flag(
+    "auto-compaction-mode", .text, "periodic", "Interpretation of --auto-compaction-retention: periodic or revision.",
+    traits: [.defaultWhenEmpty, .memberOnly])
+  static let initialCorruptCheck = Flag(
+    "initial-corrupt-check", boolean: \.node.comparison.atStart, aliases: ["experimental-initial-corrupt-check"],
+    "Compare this member's data with its peers' before serving clients, and exit if it differs.",
+    traits: .safetyCritical)
+  static let compactHashCheckEnabled = Flag(
+    "compact-hash-check-enabled", boolean: \.node.comparison.atCompactions,
+    aliases: ["experimental-compact-hash-check-enabled"], "Compare the members' hashes after compactions.",
+    traits: .safetyCritical)
+  static let featureGates = Flag(
+    "feature-gates", .text, "",
+    "Comma-separated etcd feature gates, each NAME=true or NAME=false. "
+      + "InitialCorruptCheck sets --initial-corrupt-check. CompactHashCheck sets --compact-hash-check-enabled.",
+    traits: .safetyCritical)
+  static let maxClientBufferBytes = Flag(
+    "max-client-buffer-bytes", integer: \.clientBufferBytes, in: 1 << 20...1 << 40,
+    standard: "a sixteenth of the memory, 16 MiB to 512 MiB, and at least 6 times --max-request-bytes",
+    "Maximum bytes of gRPC streams, incomplete requests and unread responses of all clients. "
+      + "The first 64 KiB of each client are exempt.")
 }

@@ -1,4 +1,7 @@
 // All server flags by group: etcd's current and earlier flags, and Needletail's own.
+//
+// A row with a destination in `ServerOptions` needs no other code. A flag whose effect depends on other flags is a static
+// member of `Flag`, and `Configuration` reads it from `FlagValues`.
 import NeedletailYAML
 
 struct FlagTable: Sendable {
@@ -31,16 +34,6 @@ struct FlagTable: Sendable {
   static let server = FlagTable([
     file, member, clustering, replica, security, auth, monitoring, logging, tuning, unsafe, own, past,
   ])
-
-  static let defaultWhenEmpty = [
-    "name", "data-dir", "log-level", "log-format", "logger", "metrics", "auto-compaction-mode",
-    "auto-compaction-retention", "proxy", "initial-cluster-state",
-  ]
-  static let defaultWhenZero = [
-    "compaction-batch-limit", "watch-progress-notify-interval", "warning-apply-duration",
-    "warning-unary-request-duration", "snapshot-catchup-entries", "max-concurrent-streams", "compact-hash-check-time",
-    "max-request-bytes", "max-txn-ops",
-  ]
 
   /// Looks up a flag by its name or an alias.
   func flag(_ name: String) -> Flag? { byName[name].map { flags[$0] } }

@@ -21,13 +21,10 @@ struct FlagValues {
     func log(_ logger: Logger) { logger.warning("\(message)", metadata: ["name": "\(name)", "why": "\(why)"]) }
   }
 
-  subscript(name: String) -> String? { values[name] }
-
-  /// Returns a copy in which the flag `name` is not set.
-  func without(_ name: String) -> FlagValues {
-    var rest = self
-    rest.values[name] = nil
-    return rest
+  /// Nil if the flag is not given.
+  subscript(flag: Flag) -> String? {
+    assert(table.flag(flag.name) != nil, "\(flag) is in no group of the table")
+    return values[flag.name]
   }
 
   /// `arguments` excludes the program name. `environment` is the whole environment. `load` reads a configuration file.
@@ -43,9 +40,9 @@ struct FlagValues {
     if let argument = line.arguments.first {
       throw FlagError(description: "error verifying flags, '\(argument)' is not a valid flag. See 'etcd --help'.")
     }
-    if let path = line.values["config-file"] ?? environment[Flag.variable("config-file")], !path.isEmpty {
+    if let path = line.values[Flag.configFile.name] ?? environment[Flag.variable(Flag.configFile.name)], !path.isEmpty {
       try take(try load(path), path)
-      line.values["config-file"] = nil
+      line.values[Flag.configFile.name] = nil
       for name in line.values.keys.sorted() {
         warn("flag is ignored: set it in the configuration file", "--\(name)", "--config-file is given")
       }
@@ -57,22 +54,16 @@ struct FlagValues {
     for name in line.ignored { warn("flag has no effect", "--\(name)", "it is obsolete in etcd, too") }
     dropUnsetValues()
     try validate()
-    let gates = try FeatureGates(values["feature-gates"] ?? "")
+    let gates = try FeatureGates(text(.featureGates))
     try gates.apply(to: &values)
     warnings += gates.warnings
   }
 
-  /// Drops the empty and zero values that configuration generators for etcd write to mean "not set".
   private mutating func dropUnsetValues() {
-    for name in FlagTable.defaultWhenEmpty where values[name] == "" { values[name] = nil }
-    for name in FlagTable.defaultWhenZero {
-      guard let text = values[name], Flag.integer(text) == 0 || GoDuration(text)?.nanoseconds == 0 else { continue }
-      values[name] = nil
-    }
-    if values["compaction-batch-limit"].flatMap(Flag.integer) ?? 0 < 0 { values["compaction-batch-limit"] = nil }
-    guard let level = values["metrics"], level != "basic", level != "extensive" else { return }
+    for flag in table.flags where values[flag.name].map(flag.isUnset) == true { values[flag.name] = nil }
+    guard let level = self[.metrics], level != "basic", level != "extensive" else { return }
     warn("flag has no effect", "--metrics", "'\(level)' is neither basic nor extensive")
-    values["metrics"] = nil
+    values[Flag.metrics.name] = nil
   }
 
   /// A configuration file replaces all environment variables, as in etcd.
@@ -162,34 +153,24 @@ struct FlagValues {
     }
   }
 
+  /// The defaults, and the values of the given flags that have a destination.
+  func options() throws(FlagError) -> ServerOptions {
+    var options = ServerOptions.standard
+    for flag in table.flags {
+      if let text = values[flag.name] { try flag.store?(text, &options) }
+    }
+    return options
+  }
+
+  /// The given value, or the default.
+  func text(_ flag: Flag) -> String { self[flag] ?? flag.standard }
+
   /// Whether the flag is given with a non-default value.
-  func isSet(_ name: String) -> Bool {
-    guard let value = values[name], let flag = table.flag(name) else { return false }
-    return !flag.isDefaultValue(value)
-  }
+  func isSet(_ flag: Flag) -> Bool { !flag.isDefaultValue(text(flag)) }
 
-  func isOn(_ name: String) -> Bool { values[name].flatMap { Flag.boolean($0) } ?? false }
+  func isOn(_ flag: Flag) -> Bool { Flag.boolean(text(flag)) == true }
 
-  func integer(_ name: String, in range: ClosedRange<Int>) throws(FlagError) -> Int? {
-    guard let text = values[name] else { return nil }
-    guard let value = Flag.integer(text), range.contains(value) else {
-      throw FlagError(
-        description: "--\(name) takes a number from \(range.lowerBound) to \(range.upperBound), not '\(text)'")
-    }
-    return value
-  }
-
-  func choice<T: RawRepresentable & CaseIterable>(_ name: String, _ type: T.Type) throws(FlagError) -> T?
-  where T.RawValue == String {
-    guard let text = values[name] else { return nil }
-    guard let value = T(rawValue: text) else {
-      let all = T.allCases.map(\.rawValue).joined(separator: ", ")
-      throw FlagError(description: "--\(name) is one of \(all), not '\(text)'")
-    }
-    return value
-  }
-
-  func list(_ name: String) -> [String]? { values[name].map(FlagValues.parts) }
+  func list(_ flag: Flag) -> [String] { FlagValues.parts(text(flag)) }
 
   /// Splits at commas, trims spaces and drops empty items.
   static func parts(_ text: String) -> [String] {
