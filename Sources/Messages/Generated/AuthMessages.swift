@@ -57,7 +57,7 @@ extension Permission {
 }
 
 package struct UserAddOptions: Equatable, Sendable {
-  /// The user can't log in: a certificate names it.
+  /// The user cannot log in. A certificate identifies the user instead.
   package var noPassword: Bool
 
   @inlinable
@@ -126,7 +126,7 @@ extension AuthenticateRequest: ProtoEncodable {
 package struct AuthenticateResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// What calls of the user carry from here on.
+  /// The token that the user's later requests carry.
   package var token = ""
 
   package init() {}
@@ -156,13 +156,13 @@ extension AuthenticateResponse: ProtoEncodable {
   }
 }
 
-/// Whether users are asked for.
+/// The response to an Auth.AuthStatus request.
 package struct AuthStatusResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// Whether calls need a user.
+  /// Whether authentication is enabled.
   package var enabled = false
-  /// It rises with each change of users, roles and permissions.
+  /// The auth revision. It increases with each change of users, roles or permissions.
   package var authRevision: UInt64 = 0
 
   package init() {}
@@ -199,7 +199,7 @@ package struct UserAddRequest: Equatable, Sendable {
   package var name = ""
   package var password = ""
   package var options: UserAddOptions?
-  /// The server's own: what clients send in it counts for nothing.
+  /// Only the server sets this field. It ignores a value that a client sends.
   package var hashedPassword = ""
 
   package init() {}
@@ -271,7 +271,7 @@ extension UserChangePasswordRequest: ProtoEncodable {
   }
 }
 
-/// The requests that are a user's or a role's name alone: UserGet, UserDelete, RoleAdd, RoleGet, RoleDelete.
+/// A request that contains only a user or role name: UserGet, UserDelete, RoleAdd, RoleGet or RoleDelete.
 package struct AuthNameRequest: Equatable, Sendable {
   package var name: String
 
@@ -302,7 +302,7 @@ extension AuthNameRequest: ProtoEncodable {
   }
 }
 
-/// AuthUserGrantRoleRequest and AuthUserRevokeRoleRequest.
+/// An AuthUserGrantRoleRequest or AuthUserRevokeRoleRequest.
 package struct UserRoleRequest: Equatable, Sendable {
   package var user: String
   package var role: String
@@ -411,11 +411,11 @@ extension RoleRevokePermissionRequest: ProtoEncodable {
   }
 }
 
-/// The answers that are a list of names: UserGet, UserList, RoleList.
+/// A response that contains a list of names: UserGet, UserList or RoleList.
 package struct AuthNamesResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// Roles of the user, all users, or all roles.
+  /// The names of the user's roles, of all users, or of all roles.
   package var names: [String] = []
 
   package init() {}
@@ -477,9 +477,9 @@ extension RoleGetResponse: ProtoEncodable {
   }
 }
 
-/// Who calls, from this frame of a connection on.
+/// Identifies the user of all later requests on a connection.
 package struct CredentialRequest: Equatable, Sendable {
-  /// What Auth.Authenticate gave; empty: nobody.
+  /// The token that Auth.Authenticate returned. An empty token means no user.
   package var token: String
 
   @inlinable

@@ -1,7 +1,7 @@
 // Written by `make messages` from proto/: a change belongs there.
 
 package struct MemberListRequest: Equatable, Sendable {
-  /// The list shall be the newest that there is.
+  /// Return the latest member list, with a linearizable read.
   package var linearizable: Bool
 
   @inlinable
@@ -62,7 +62,7 @@ extension MemberAddRequest: ProtoEncodable {
   }
 }
 
-/// MemberUpdateRequest, and MemberRemoveRequest, MemberPromoteRequest and MoveLeaderRequest, which are an id alone.
+/// A MemberUpdateRequest. Also a MemberRemoveRequest, MemberPromoteRequest or MoveLeaderRequest, which has only an ID.
 package struct MemberUpdateRequest: Equatable, Sendable {
   package var id: UInt64
   package var peerURLs: [String]

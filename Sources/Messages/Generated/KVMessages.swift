@@ -239,11 +239,11 @@ extension DeleteRangeResponse: ProtoEncodable {
   }
 }
 
-/// KV.Compact: history below `revision` is given up.
+/// A KV.Compact request, which discards the history before `revision`.
 package struct CompactionRequest: Equatable, Sendable {
-  /// The oldest revision that can be read afterwards.
+  /// The oldest revision that remains readable.
   package var revision: Int64
-  /// Answer only when the space of what was given up is free.
+  /// The server responds only after it has freed the space of the discarded history.
   package var physical: Bool
 
   @inlinable
@@ -320,7 +320,7 @@ public enum SortOrder: Int32, Sendable {
   case descend = 2
 }
 
-/// What of the key is compared.
+/// The field of the key-value pair to compare.
 package enum CompareTarget: Int32, Sendable {
   case version = 0
   case create = 1
@@ -329,7 +329,7 @@ package enum CompareTarget: Int32, Sendable {
   case lease = 4
 }
 
-/// How the key's side stands to the constant.
+/// The comparison operator, with the key's field on the left and the operand on the right.
 package enum CompareResult: Int32, Sendable {
   case equal = 0
   case greater = 1

@@ -1,9 +1,9 @@
 // Written by `make messages` from proto/: a change belongs there.
 
 package struct LeaseGrantRequest: Equatable, Sendable {
-  /// Seconds; raised to the least that the server gives.
+  /// The TTL in seconds. The server raises a lower value to its minimum TTL.
   package var ttl: Int64
-  /// 0: the server chooses.
+  /// The ID of the lease; 0 = the server chooses.
   package var id: Int64
 
   @inlinable
@@ -38,10 +38,10 @@ extension LeaseGrantRequest: ProtoEncodable {
   }
 }
 
-/// LeaseTimeToLiveRequest, and LeaseRevokeRequest, LeaseKeepAliveRequest and LeaseStatus, which are an id alone.
+/// A LeaseTimeToLiveRequest. Also a LeaseRevokeRequest, LeaseKeepAliveRequest or LeaseStatus, which has only an ID.
 package struct LeaseRequest: Equatable, Sendable {
   package var id: Int64
-  /// The answer shall hold the attached keys.
+  /// Return the keys that are attached to the lease.
   package var keys: Bool
 
   @inlinable
@@ -76,7 +76,7 @@ extension LeaseRequest: ProtoEncodable {
   }
 }
 
-/// What is left of leases; only servers make it.
+/// The remaining TTL of a lease. Only servers create this message.
 package struct LeaseCheckpoint: Equatable, Sendable {
   package var id: Int64
   package var remainingTTL: Int64

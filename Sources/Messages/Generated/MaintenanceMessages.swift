@@ -168,7 +168,7 @@ extension AlarmMember: ProtoEncodable {
 package struct AlarmRequest: Equatable, Sendable {
   package var rawAction: Int32 = 0
   package var memberID: UInt64 = 0
-  /// NONE in a GET: all of them.
+  /// The alarm type. In a GET request, NONE selects all types.
   package var alarm: Int32 = 0
 
   package init() {}
@@ -277,7 +277,7 @@ extension DowngradeRequest: ProtoEncodable {
 }
 
 package struct HashKVRequest: Equatable, Sendable {
-  /// The revision to hash at; 0 = the newest.
+  /// The revision to hash at; 0 = the latest.
   package var revision: Int64
 
   @inlinable

@@ -2,7 +2,7 @@
 
 package struct LockRequest: Equatable, Sendable {
   package var name: [UInt8]
-  /// The lease that the lock is held by; it ends with it. 0: a new one of 60 s.
+  /// The lease that holds the lock. The lock is released when the lease ends. 0 = a new lease with a TTL of 60 s.
   package var lease: Int64
 
   @inlinable
@@ -40,7 +40,7 @@ extension LockRequest: ProtoEncodable {
 package struct LockResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// It exists as long as the lock is held. Writes that must not happen without the lock compare its create revision.
+  /// The lock's key, which exists while the lock is held. Writes that require the lock compare its create revision.
   package var key: [UInt8] = []
 
   package init() {}
@@ -71,7 +71,7 @@ extension LockResponse: ProtoEncodable {
 }
 
 package struct UnlockRequest: Equatable, Sendable {
-  /// The key that the lock's answer named.
+  /// The key that the Lock response returned.
   package var key: [UInt8]
 
   @inlinable
@@ -103,9 +103,9 @@ extension UnlockRequest: ProtoEncodable {
 
 package struct CampaignRequest: Equatable, Sendable {
   package var name: [UInt8]
-  /// The lease that leadership is held by; it ends with it. 0: a new one of 60 s.
+  /// The lease that holds the leadership. The leadership ends with the lease. 0 = a new lease with a TTL of 60 s.
   package var lease: Int64
-  /// What the leader shows.
+  /// The value that the leader publishes.
   package var value: [UInt8]
 
   @inlinable
@@ -147,7 +147,7 @@ extension CampaignRequest: ProtoEncodable {
 package struct CampaignResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// What Proclaim and Resign ask for.
+  /// The leader key, which Proclaim and Resign require.
   package var leader = LeaderKey()
 
   package init() {}
@@ -177,15 +177,15 @@ extension CampaignResponse: ProtoEncodable {
   }
 }
 
-/// What a leader names its leadership by.
+/// Identifies a leadership.
 package struct LeaderKey: Equatable, Sendable {
   /// The election's name.
   package var name: [UInt8]
-  /// It exists as long as its owner leads.
+  /// The leader's key. It exists as long as its owner is the leader.
   package var key: [UInt8]
-  /// Its create revision.
+  /// The key's create revision.
   package var revision: Int64
-  /// The lease that the key is attached to: with it the leadership ends.
+  /// The lease that the key is attached to. The leadership ends with the lease.
   package var lease: Int64
 
   @inlinable
@@ -228,7 +228,7 @@ extension LeaderKey: ProtoEncodable {
   }
 }
 
-/// ProclaimRequest, and ResignRequest, which has no value.
+/// A ProclaimRequest. Also a ResignRequest, which has no value.
 package struct LeaderKeyRequest: Equatable, Sendable {
   package var leader: LeaderKey?
   package var value: [UInt8]
@@ -298,7 +298,7 @@ extension LeaderRequest: ProtoEncodable {
 package struct LeaderResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// The leader's key and the value that it shows.
+  /// The leader's key and its published value.
   package var kv = KeyValue()
 
   package init() {}
@@ -328,8 +328,8 @@ extension LeaderResponse: ProtoEncodable {
   }
 }
 
-/// UnlockResponse, ProclaimResponse, ResignResponse. Without a header it is empty: what etcd answers to Defragment and
-/// MoveLeader.
+/// An UnlockResponse, ProclaimResponse or ResignResponse. Without a header it is empty, like etcd's responses to
+/// Defragment and MoveLeader.
 package struct HeaderResponse: Equatable, Sendable {
   /// The response header, which identifies the responding member and the store revision.
   package var header: ResponseHeader?

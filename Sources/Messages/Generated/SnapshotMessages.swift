@@ -1,14 +1,14 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Maintenance.Snapshot: some bytes of a snapshot file (docs/internals/format-snapshot.md).
+/// Maintenance.Snapshot: a request for a chunk of a snapshot file (docs/internals/format-snapshot.md).
 package struct SnapshotRequest: Equatable, Sendable {
-  /// The snapshot to read on; 0 begins a new one of the store as it is now.
+  /// The snapshot to continue reading; 0 begins a new snapshot of the current store.
   package var snapshotID: UInt64 = 0
-  /// First byte wanted.
+  /// The offset of the first requested byte.
   package var offset: UInt64 = 0
-  /// Most bytes wanted; 0 = as many as the server gives at a time, which is 256 KiB.
+  /// The maximum number of bytes to return; 0 = the server's maximum for one response, which is 256 KiB.
   package var limit: UInt32 = 0
-  /// Nothing more is wanted of this snapshot; the answer has no bytes.
+  /// The client has finished with this snapshot. The response has no data.
   package var isFinished = false
 
   package init() {}
@@ -45,17 +45,17 @@ extension SnapshotRequest: ProtoEncodable {
 }
 
 package struct SnapshotResponseView {
-  /// The revision is the snapshot's.
+  /// The response header. Its revision is the revision of the snapshot.
   package var header = ResponseHeader()
   package var snapshotID: UInt64 = 0
-  /// Where in the file the bytes belong.
+  /// The offset of the data in the file.
   package var offset: UInt64 = 0
-  /// As many bytes as were asked for, fewer only at the end of the file.
+  /// The requested number of bytes, or fewer at the end of the file.
   package var blob = UnsafeRawBufferPointer(start: nil, count: 0)
-  /// How far the server is: records given, and in all.
+  /// The server's progress: the number of records produced so far, and the total number.
   package var entries: UInt64 = 0
   package var entriesInAll: UInt64 = 0
-  /// Length of the file, once the server has come to its end; 0 before.
+  /// The length of the file, or 0 until the server has reached its end.
   package var fileBytes: UInt64 = 0
 
   package init() {}
@@ -100,14 +100,14 @@ extension SnapshotResponseView: ProtoEncodable {
   }
 }
 
-/// etcd's SnapshotResponse: the next bytes of the file.
+/// etcd's SnapshotResponse, which contains the next chunk of the file.
 package struct SealedSnapshotPart {
   /// The response header, which identifies the responding member and the store revision.
   package var header = ResponseHeader()
-  /// Bytes of the file that follow these, once that is known; 0 before.
+  /// The number of bytes of the file after this chunk, or 0 until that number is known.
   package var remainingBytes: UInt64 = 0
   package var blob = UnsafeRawBufferPointer(start: nil, count: 0)
-  /// The release that the snapshot is one of.
+  /// The release that produced the snapshot.
   package var version = ""
 
   package init() {}

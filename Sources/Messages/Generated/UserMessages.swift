@@ -1,11 +1,11 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// Whether users are asked for, as the store has it (docs/internals/format-mvcc.md).
+/// The authentication state in the store (docs/internals/format-mvcc.md).
 package struct AuthRecord: Equatable, Sendable {
   package var isEnabled = false
-  /// It rises with each change of users, roles and permissions.
+  /// The auth revision. It increases with each change of users, roles or permissions.
   package var revision: UInt64 = 0
-  /// The one that last ended their being asked for: tokens that were given before count no more.
+  /// The auth revision that last disabled authentication. Tokens that were issued before it are invalid.
   package var validFrom: UInt64 = 0
 
   package init() {}
@@ -38,12 +38,12 @@ extension AuthRecord: ProtoEncodable {
   }
 }
 
-/// A user has logged in, as the log has it: of the token only its digest.
+/// The log entry of a login. It contains only the digest of the token.
 package struct LoginRecord: Equatable, Sendable {
   package var name: [UInt8] = []
-  /// SHA-256 of the token.
+  /// The SHA-256 digest of the token.
   package var digest: [UInt8] = []
-  /// Of the user whose password was right.
+  /// The `validFrom` of the user whose password was verified.
   package var validFrom: UInt64 = 0
 
   package init() {}
@@ -78,15 +78,15 @@ extension LoginRecord: ProtoEncodable {
 
 /// A user in the store.
 package struct UserRecord: Equatable, Sendable {
-  /// bcrypt's text; empty: the user can't log in.
+  /// The bcrypt hash of the password, as text. If it is empty, the user cannot log in.
   package var password: [UInt8] = []
-  /// In the order of their bytes.
+  /// The user's roles, sorted bytewise.
   package var roles: [[UInt8]] = []
   /// The user never has a password.
   package var hasNoPassword = false
-  /// The revision of users that made it: a later user of the same name is another.
+  /// The auth revision that created the user. It distinguishes the user from a later one with the same name.
   package var created: UInt64 = 0
-  /// The one that made it or gave it its password: what was proven before counts no more.
+  /// The auth revision that created the user or last set the password. Earlier authentications are invalid.
   package var validFrom: UInt64 = 0
 
   package init() {}
@@ -127,7 +127,7 @@ extension UserRecord: ProtoEncodable {
 
 /// A role in the store.
 package struct RoleRecord: Equatable, Sendable {
-  /// In the order of their keys.
+  /// The role's permissions, in key order.
   package var permissions: [Permission] = []
 
   package init() {}
