@@ -99,7 +99,7 @@ extension Fixture {
     #expect(try fixture.delete([1]).deleted == 0)
     _ = try fixture.lower(noSpace)
     #expect(try fixture.put([1], [2]).revision == 6)
-    #expect(MVCCError.noSpace.code == 8)
+    #expect(MVCCError.noSpace.statusCode == .resourceExhausted)
     #expect(MVCCError.noSpace.message == "etcdserver: mvcc: database space exceeded")
     #expect(!MVCCError.noSpace.isFatal && !MVCCError.corruptCluster.isFatal)
   }
@@ -119,7 +119,7 @@ extension Fixture {
     refuses(.corruptCluster) { _ = try fixture.revoke(5) }
     refuses(.corruptCluster) { _ = try fixture.txn(TxnSpec(success: [.delete(DeleteSpec(key: [1]))])) }
     #expect(try fixture.get([1])?.value == [1])
-    #expect(MVCCError.corruptCluster.code == 15)
+    #expect(MVCCError.corruptCluster.statusCode == .dataLoss)
     #expect(MVCCError.corruptCluster.message == "etcdserver: corrupt cluster")
     _ = try fixture.lower(corrupt)
     refuses(.noSpace) { _ = try fixture.put([1], [2]) }

@@ -22,7 +22,7 @@ import Testing
     for revision in [Int64.min, -1, 0, 4, 5] {
       #expect(throws: MVCCError.compacted) { _ = try fixture.compact(revision) }
     }
-    #expect(MVCCError.compacted.code == 11 && MVCCError.futureRevision.code == 11)
+    #expect(MVCCError.compacted.statusCode == .outOfRange && MVCCError.futureRevision.statusCode == .outOfRange)
     #expect(try fixture.compact(10) == 10)
     #expect(throws: MVCCError.compacted) { _ = try fixture.range(RangeSpec(key: [1], revision: 9)) }
     #expect(try fixture.get([1], revision: 10)?.value == [8])

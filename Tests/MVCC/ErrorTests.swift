@@ -7,13 +7,13 @@ import Testing
 
 @Suite struct ErrorTests {
   private func expectError(
-    _ code: UInt32, _ message: String, _ body: () throws -> Void, location: SourceLocation = #_sourceLocation
+    _ code: StatusCode, _ message: String, _ body: () throws -> Void, location: SourceLocation = #_sourceLocation
   ) {
     do {
       try body()
       Issue.record("no error; wanted \(message)", sourceLocation: location)
     } catch let error as MVCCError {
-      #expect(error.code == code && error.message == message, sourceLocation: location)
+      #expect(error.statusCode == code && error.message == message, sourceLocation: location)
     } catch {
       Issue.record("\(error) instead of \(message)", sourceLocation: location)
     }
@@ -22,23 +22,23 @@ import Testing
   @Test func rejectedRequestsReturnEtcdsCodeAndMessage() throws {
     let fixture = try Fixture()
     let key = Bytes("k".utf8)
-    expectError(3, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [])) }
-    expectError(3, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [], end: [0])) }
-    expectError(3, "etcdserver: key is not provided") { _ = try fixture.put([], [1]) }
-    expectError(3, "etcdserver: key is not provided") { _ = try fixture.delete([]) }
-    expectError(3, "etcdserver: value is provided") { _ = try fixture.put(key, [1], ignoreValue: true) }
-    expectError(3, "etcdserver: lease is provided") { _ = try fixture.put(key, [], lease: 1, ignoreLease: true) }
-    expectError(3, "etcdserver: key not found") { _ = try fixture.put(key, [], ignoreValue: true) }
-    expectError(3, "etcdserver: key not found") { _ = try fixture.put(key, [1], ignoreLease: true) }
-    expectError(5, "etcdserver: requested lease not found") { _ = try fixture.put(key, [1], lease: 77) }
-    expectError(11, "etcdserver: mvcc: required revision is a future revision") {
+    expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [])) }
+    expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [], end: [0])) }
+    expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.put([], [1]) }
+    expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.delete([]) }
+    expectError(.invalidArgument, "etcdserver: value is provided") { _ = try fixture.put(key, [1], ignoreValue: true) }
+    expectError(.invalidArgument, "etcdserver: lease is provided") { _ = try fixture.put(key, [], lease: 1, ignoreLease: true) }
+    expectError(.invalidArgument, "etcdserver: key not found") { _ = try fixture.put(key, [], ignoreValue: true) }
+    expectError(.invalidArgument, "etcdserver: key not found") { _ = try fixture.put(key, [1], ignoreLease: true) }
+    expectError(.notFound, "etcdserver: requested lease not found") { _ = try fixture.put(key, [1], lease: 77) }
+    expectError(.outOfRange, "etcdserver: mvcc: required revision is a future revision") {
       _ = try fixture.range(RangeSpec(key: key, revision: 2))
     }
-    expectError(3, "etcdserver: request is too large: the key is longer than \(fixture.store.keyLimit) bytes") {
+    expectError(.invalidArgument, "etcdserver: request is too large: the key is longer than \(fixture.store.keyLimit) bytes") {
       _ = try fixture.put(Bytes(repeating: 1, count: fixture.store.keyLimit + 1), [1])
     }
     #expect(MVCCError.requestTooLarge.message == "etcdserver: request is too large")
-    #expect(MVCCError.requestTooLarge.code == 3)
+    #expect(MVCCError.requestTooLarge.statusCode == .invalidArgument)
     #expect(MVCCError.invalidSortOption.message == "etcdserver: invalid sort option")
     // None of these moved the revision.
     #expect(try fixture.range(RangeSpec(key: key)).revision == 1)
@@ -48,7 +48,7 @@ import Testing
     let fixture = try Fixture()
     for i in 0..<9 { _ = try fixture.put([1], [UInt8(i)]) }
     try fixture.database.write { $0.setWord(StoreWord.compactedRevision, 5) }
-    expectError(11, "etcdserver: mvcc: required revision has been compacted") {
+    expectError(.outOfRange, "etcdserver: mvcc: required revision has been compacted") {
       _ = try fixture.range(RangeSpec(key: [1], revision: 4))
     }
     // The compacted revision itself is readable, and later writes truncate their links there.
@@ -125,7 +125,7 @@ import Testing
       return out.count
     }
     #expect(throws: MVCCError.sortTooLarge(limit: 100_000)) { _ = try sort(0) }
-    #expect(MVCCError.sortTooLarge(limit: 1).code == 8)
+    #expect(MVCCError.sortTooLarge(limit: 1).statusCode == .resourceExhausted)
     for _ in 0..<10 { #expect(try sort(200) > 200 * 10) }
     #expect(throws: MVCCError.sortTooLarge(limit: 100_000)) { _ = try sort(2_990) }
     #expect(store.sortBudget.heldBytes == 0)
@@ -167,7 +167,7 @@ import Testing
         do {
           _ = try fixture.range(RangeSpec(key: [0], end: [0], revision: revision, target: .value))
         } catch let error as MVCCError {
-          if error.code == 15 { refused += 1 } else { Issue.record("\(error)") }
+          if error.statusCode == .dataLoss { refused += 1 } else { Issue.record("\(error)") }
         } catch is WireError {
           // A changed byte inside a value's own fields is not this layer's to detect: the pages' checksums do that.
         }

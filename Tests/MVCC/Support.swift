@@ -336,3 +336,8 @@ struct WriteAnswer: Equatable {
     }
   }
 }
+
+extension MVCCError {
+  /// `code` by name, or nil if gRPC does not define it.
+  var statusCode: StatusCode? { StatusCode(rawValue: code) }
+}

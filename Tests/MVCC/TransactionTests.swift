@@ -2,6 +2,7 @@
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailMVCC
+import NeedletailMessages
 import Testing
 
 @Suite struct TransactionTests {
@@ -20,11 +21,11 @@ import Testing
   }
 
   private func expect(
-    _ spec: TxnSpec, _ error: MVCCError, _ code: UInt32, _ text: String, in fixture: Fixture,
+    _ spec: TxnSpec, _ error: MVCCError, _ code: StatusCode, _ text: String, in fixture: Fixture,
     location: SourceLocation = #_sourceLocation
   ) {
     #expect(throws: error, sourceLocation: location) { _ = try fixture.txn(spec) }
-    #expect(error.code == code && error.message == text, sourceLocation: location)
+    #expect(error.statusCode == code && error.message == text, sourceLocation: location)
   }
 
   @Test func aTransactionIsOneRevisionInOrder() throws {
@@ -73,35 +74,35 @@ import Testing
     _ = try fixture.put([107], [1])
     let empty = "etcdserver: key is not provided"
     let double = "etcdserver: duplicate key given in txn request"
-    expect(TxnSpec(compares: [CompareSpec(key: [])]), .keyNotProvided, 3, empty, in: fixture)
-    expect(TxnSpec(success: [put("")]), .keyNotProvided, 3, empty, in: fixture)
-    expect(TxnSpec(failure: [get("")]), .keyNotProvided, 3, empty, in: fixture)
-    expect(TxnSpec(failure: [.txn(TxnSpec(success: [delete("")]))]), .keyNotProvided, 3, empty, in: fixture)
-    expect(TxnSpec(success: [put("a"), put("a")]), .duplicateKey, 3, double, in: fixture)
-    expect(TxnSpec(success: [put("b"), delete("a", "c")]), .duplicateKey, 3, double, in: fixture)
-    expect(TxnSpec(failure: [delete("b"), put("b")]), .duplicateKey, 3, double, in: fixture)
+    expect(TxnSpec(compares: [CompareSpec(key: [])]), .keyNotProvided, .invalidArgument, empty, in: fixture)
+    expect(TxnSpec(success: [put("")]), .keyNotProvided, .invalidArgument, empty, in: fixture)
+    expect(TxnSpec(failure: [get("")]), .keyNotProvided, .invalidArgument, empty, in: fixture)
+    expect(TxnSpec(failure: [.txn(TxnSpec(success: [delete("")]))]), .keyNotProvided, .invalidArgument, empty, in: fixture)
+    expect(TxnSpec(success: [put("a"), put("a")]), .duplicateKey, .invalidArgument, double, in: fixture)
+    expect(TxnSpec(success: [put("b"), delete("a", "c")]), .duplicateKey, .invalidArgument, double, in: fixture)
+    expect(TxnSpec(failure: [delete("b"), put("b")]), .duplicateKey, .invalidArgument, double, in: fixture)
     let deletes = TxnSpec(success: [delete("a")])
-    expect(TxnSpec(success: [.txn(deletes), put("a")]), .duplicateKey, 3, double, in: fixture)
+    expect(TxnSpec(success: [.txn(deletes), put("a")]), .duplicateKey, .invalidArgument, double, in: fixture)
     expect(
-      TxnSpec(success: [.txn(deletes), .txn(TxnSpec(success: [put("a")]))]), .duplicateKey, 3, double, in: fixture)
-    expect(TxnSpec(success: [.none]), .keyNotFound, 3, "etcdserver: key not found", in: fixture)
+      TxnSpec(success: [.txn(deletes), .txn(TxnSpec(success: [put("a")]))]), .duplicateKey, .invalidArgument, double, in: fixture)
+    expect(TxnSpec(success: [.none]), .keyNotFound, .invalidArgument, "etcdserver: key not found", in: fixture)
     var keeps = PutSpec(key: [120])
     keeps.ignoreValue = true
-    expect(TxnSpec(success: [put("k"), .put(keeps)]), .keyNotFound, 3, "etcdserver: key not found", in: fixture)
+    expect(TxnSpec(success: [put("k"), .put(keeps)]), .keyNotFound, .invalidArgument, "etcdserver: key not found", in: fixture)
     keeps.value = [1]
-    expect(TxnSpec(success: [.put(keeps)]), .valueProvided, 3, "etcdserver: value is provided", in: fixture)
+    expect(TxnSpec(success: [.put(keeps)]), .valueProvided, .invalidArgument, "etcdserver: value is provided", in: fixture)
     var leased = PutSpec(key: [120], lease: 4)
     expect(
-      TxnSpec(success: [put("k"), .put(leased)]), .leaseNotFound, 5, "etcdserver: requested lease not found",
+      TxnSpec(success: [put("k"), .put(leased)]), .leaseNotFound, .notFound, "etcdserver: requested lease not found",
       in: fixture)
     leased.ignoreLease = true
-    expect(TxnSpec(success: [.put(leased)]), .leaseProvided, 3, "etcdserver: lease is provided", in: fixture)
+    expect(TxnSpec(success: [.put(leased)]), .leaseProvided, .invalidArgument, "etcdserver: lease is provided", in: fixture)
     expect(
-      TxnSpec(success: [put("k"), get("k", revision: 3)]), .futureRevision, 11,
+      TxnSpec(success: [put("k"), get("k", revision: 3)]), .futureRevision, .outOfRange,
       "etcdserver: mvcc: required revision is a future revision", in: fixture)
     // The same where nothing is changed, and the transaction runs on a snapshot.
     expect(
-      TxnSpec(success: [get("k", revision: 3)]), .futureRevision, 11,
+      TxnSpec(success: [get("k", revision: 3)]), .futureRevision, .outOfRange,
       "etcdserver: mvcc: required revision is a future revision", in: fixture)
     #expect(try fixture.get([107])?.mod == 2)
     #expect(try fixture.range(RangeSpec(key: [0], end: [0])).revision == 2)
@@ -112,12 +113,12 @@ import Testing
     let text = "etcdserver: too many operations in txn request"
     func puts(_ count: Int) -> [OperationSpec] { (0..<count).map { put("k\($0)") } }
     #expect(try fixture.txn(TxnSpec(success: puts(128))).responses.count == 128)
-    expect(TxnSpec(success: puts(129)), .tooManyOperations, 3, text, in: fixture)
-    expect(TxnSpec(failure: puts(129)), .tooManyOperations, 3, text, in: fixture)
+    expect(TxnSpec(success: puts(129)), .tooManyOperations, .invalidArgument, text, in: fixture)
+    expect(TxnSpec(failure: puts(129)), .tooManyOperations, .invalidArgument, text, in: fixture)
     let comparisons = [CompareSpec](repeating: CompareSpec(key: [1]), count: 129)
-    expect(TxnSpec(compares: comparisons), .tooManyOperations, 3, text, in: fixture)
+    expect(TxnSpec(compares: comparisons), .tooManyOperations, .invalidArgument, text, in: fixture)
     #expect(try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: puts(127)))])).revision == 3)
-    expect(TxnSpec(success: [.txn(TxnSpec(success: puts(128)))]), .tooManyOperations, 3, text, in: fixture)
+    expect(TxnSpec(success: [.txn(TxnSpec(success: puts(128)))]), .tooManyOperations, .invalidArgument, text, in: fixture)
   }
 
   /// Both branches of a nested transaction may put the same key. A put that keeps the value of a key deleted earlier in

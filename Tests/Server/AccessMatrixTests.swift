@@ -169,34 +169,34 @@ private final class GuardedServer {
     let first = try UserSession(server)
     for (role, kind) in [("reading", Permission.Kind.read), ("writing", .write)] {
       _ = try first.ask(.roleAdd, AuthNameRequest(role))
-      #expect(try first.grant(role, kind, "m", "n").status == 0)
+      #expect(try first.grant(role, kind, "m", "n").status == .ok)
     }
     for (who, roles) in [
       (.bare, []), (.reader, ["reading"]), (.writer, ["writing"]), (.both, ["reading", "writing"]), (.root, ["root"]),
     ] as [(Who, [String])] {
-      #expect(try first.addUser(who.rawValue, "secret").status == 0)
+      #expect(try first.addUser(who.rawValue, "secret").status == .ok)
       for role in roles { _ = try first.ask(.userGrantRole, UserRoleRequest(user: who.rawValue, role: role)) }
     }
     for lease in [ownLease, otherLease] { _ = try first.ask(.leaseGrant, LeaseGrantRequest(ttl: 3_000, id: lease)) }
     for (key, lease) in [("m/leased", ownLease), ("x/leased", otherLease)] {
-      #expect(try first.ask(.put, field(1, key) + [24, UInt8(lease)]).status == 0)
+      #expect(try first.ask(.put, field(1, key) + [24, UInt8(lease)]).status == .ok)
     }
     for (name, lease) in [("m/vote", ownLease), ("x/vote", otherLease)] {
-      #expect(try first.ask(.campaign, CampaignRequest(name: Bytes(name.utf8), lease: lease)).status == 0)
+      #expect(try first.ask(.campaign, CampaignRequest(name: Bytes(name.utf8), lease: lease)).status == .ok)
     }
-    #expect(try first.ask(.authEnable).status == 0)
+    #expect(try first.ask(.authEnable).status == .ok)
     for who in Who.allCases where who != .nobody { tokens[who] = try first.become(who.rawValue, "secret") }
     guard alarm != .none else { return }
     let request = AlarmRequest(
       .activate, AlarmMember(memberID: server.node.store.identity.memberID, alarm: .init(alarm.rawValue)))
-    #expect(try first.ask(.alarm, request).status == 0)
+    #expect(try first.ask(.alarm, request).status == .ok)
   }
 
   /// Returns the response as text.
   func native(_ rpc: RPC, _ body: [UInt8], _ who: Who) throws -> String? {
     guard let method = NeedletailTransport.Method(rawValue: rpc.methodNumber), rpc.methodNumber != 0 else { return nil }
     let session = try UserSession(server)
-    if let token = tokens[who] { #expect(try session.ask(.credential, CredentialRequest(token)).status == 0) }
+    if let token = tokens[who] { #expect(try session.ask(.credential, CredentialRequest(token)).status == .ok) }
     return try session.ask(method, body).text
   }
 

@@ -28,16 +28,16 @@ extension RunningNode {
         defer { reader.unpin() }
         return try node.server.alarm(body, pin: { reader.pin() }, reply: address, into: &out)
       }
-      if isDirect { return NodeAnswer(status: 0, body: Bytes(out.bytes)) }
+      if isDirect { return NodeAnswer(status: .ok, body: Bytes(out.bytes)) }
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
     }
     return try #require(sink.wait(for: address))
   }
 
   func alarms() throws -> [AlarmMember] {
     let answer = try alarm(.get)
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try AlarmResponse($0) }.alarms
   }
 
@@ -46,22 +46,22 @@ extension RunningNode {
     do {
       return try #require(sink.wait(for: try propose(put: key, value)))
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 
   func tryCompact(_ revision: Int64) throws -> NodeAnswer {
     do { return try compact(revision) } catch let error as StatusError {
-      return NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 
   func tryDelete(_ key: Bytes) throws -> NodeAnswer {
     do {
       _ = try delete(key)
-      return NodeAnswer(status: 0, body: [])
+      return NodeAnswer(status: .ok, body: [])
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 }
@@ -72,7 +72,7 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
-    let refusal = NodeAnswer(status: 5, body: Bytes("etcdserver: member not found".utf8))
+    let refusal = NodeAnswer(status: .notFound, body: Bytes("etcdserver: member not found".utf8))
     for other in [UInt64(7), .max] {
       for kind in [Int32(1), 2] {
         #expect(try running.alarm(.activate, AlarmMember(memberID: other, alarm: kind)) == refusal)
@@ -91,14 +91,14 @@ extension RunningNode {
     try RunningNode.call(AlarmRequest(.activate, other).encoded()) { (body) throws(StatusError) in
       try running.node.server.propose(.alarm, body, address)
     }
-    #expect(running.sink.wait(for: address)?.status == 0)
+    #expect(running.sink.wait(for: address)?.status == .ok)
     #expect(try running.alarms() == [other] && running.tryPut([1], []) == AlarmTests.noSpace)
-    #expect(try running.alarm(.deactivate, other).status == 0)
-    #expect(try running.alarms().isEmpty && running.tryPut([1], []).status == 0)
+    #expect(try running.alarm(.deactivate, other).status == .ok)
+    #expect(try running.alarms().isEmpty && running.tryPut([1], []).status == .ok)
   }
 
-  static let noSpace = NodeAnswer(status: 8, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
-  static let corrupt = NodeAnswer(status: 15, body: Bytes("etcdserver: corrupt cluster".utf8))
+  static let noSpace = NodeAnswer(status: .resourceExhausted, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
+  static let corrupt = NodeAnswer(status: .dataLoss, body: Bytes("etcdserver: corrupt cluster".utf8))
 
   private func member(_ running: RunningNode, _ alarm: Int32) -> AlarmMember {
     AlarmMember(memberID: running.node.store.identity.memberID, alarm: alarm)
@@ -110,7 +110,7 @@ extension RunningNode {
     let mine = member(running, 1)
     func answer(_ action: AlarmRequest.Action, _ alarm: AlarmMember = AlarmMember()) throws -> AlarmResponse {
       let answer = try running.alarm(action, alarm)
-      try #require(answer.status == 0, "\(answer.text)")
+      try #require(answer.status == .ok, "\(answer.text)")
       return try answer.body.withUnsafeBytes { try AlarmResponse($0) }
     }
     let empty = try answer(.get)
@@ -126,8 +126,8 @@ extension RunningNode {
     #expect(try answer(.deactivate, corrupt).alarms.count == 1)
     #expect(running.node.status.alarms.kinds == .noSpace && running.node.status.alarms.list.count == 1)
     // etcd leaves these requests undefined.
-    #expect(try running.alarm([8, 3]).status == 3 && running.alarm([24, 9]).status == 3)
-    #expect(try running.alarm([0xff]).status == 3)
+    #expect(try running.alarm([8, 3]).status == .invalidArgument && running.alarm([24, 9]).status == .invalidArgument)
+    #expect(try running.alarm([0xff]).status == .invalidArgument)
     running.node.stop()
   }
 
@@ -139,7 +139,7 @@ extension RunningNode {
     var refusal: NodeAnswer?
     while refusal == nil, count < 1_000 {
       let answer = try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 20_000))
-      if answer.status == 0 { count += 1 } else { refusal = answer }
+      if answer.status == .ok { count += 1 } else { refusal = answer }
     }
     #expect(refusal == AlarmTests.noSpace && count > 100 && count < 210)
     #expect(try running.alarms() == [member(running, 1)], "raised before the refusal was answered")
@@ -150,16 +150,16 @@ extension RunningNode {
     #expect(try running.txn(put.encoded()).answer == AlarmTests.noSpace)
     #expect(try running.txn(TxnRequest(then: [.range(RangeRequest(.key([1])))])).succeeded)
     #expect(try running.txn(TxnRequest(then: [.deleteRange(DeleteRangeRequest(.key(Bytes("0".utf8))))])).succeeded)
-    #expect(try running.tryDelete(Bytes("1".utf8)).status == 0)
+    #expect(try running.tryDelete(Bytes("1".utf8)).status == .ok)
     #expect(try running.everything().count == count - 2)
     let revision = try running.delete(Bytes("0".utf8), Bytes(":".utf8)).header.revision
-    #expect(try running.compact(revision, physical: true).status == 0)
+    #expect(try running.compact(revision, physical: true).status == .ok)
     #expect(try running.alarms().count == 1, "nothing but a hand takes it back")
     #expect(try running.tryPut([1], []) == AlarmTests.noSpace)
-    #expect(try running.alarm(.deactivate, member(running, 1)).status == 0)
+    #expect(try running.alarm(.deactivate, member(running, 1)).status == .ok)
     // The deleted data takes no space, not even at the compacted revision.
     for i in 0..<count - 2 {
-      try #require(try running.tryPut(Bytes("\(i)".utf8), Bytes(repeating: 7, count: 20_000)).status == 0)
+      try #require(try running.tryPut(Bytes("\(i)".utf8), Bytes(repeating: 7, count: 20_000)).status == .ok)
     }
     #expect(try running.alarms().isEmpty)
     running.node.stop()
@@ -175,13 +175,13 @@ extension RunningNode {
       $0.apply.removalRows = 16
     }
     var count = 0
-    while try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 1_000)).status == 0 { count += 1 }
-    #expect(try running.alarm(.deactivate, member(running, 1)).status == 0)
+    while try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 1_000)).status == .ok { count += 1 }
+    #expect(try running.alarm(.deactivate, member(running, 1)).status == .ok)
     let revision = try running.delete([0], [0]).header.revision
-    #expect(try running.compact(revision).status == 0)
-    let refused = try running.tryPut([1], [1]).status == 8
+    #expect(try running.compact(revision).status == .ok)
+    let refused = try running.tryPut([1], [1]).status == .resourceExhausted
     #expect(try running.waitForRemoval() && running.alarms().isEmpty)
-    #expect(try running.tryPut([1], [1]).status == 0 && (refused || running.everything().count == 1))
+    #expect(try running.tryPut([1], [1]).status == .ok && (refused || running.everything().count == 1))
     running.node.stop()
   }
 
@@ -190,9 +190,9 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 2 << 20 }
     var count = 0
-    while try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 20_000)).status == 0 { count += 1 }
-    #expect(try running.alarm(.deactivate, member(running, 1)).status == 0)
-    #expect(try running.tryDelete(Bytes("1".utf8)).status == 0)
+    while try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 20_000)).status == .ok { count += 1 }
+    #expect(try running.alarm(.deactivate, member(running, 1)).status == .ok)
+    #expect(try running.tryDelete(Bytes("1".utf8)).status == .ok)
     #expect(try running.alarms().isEmpty)
     #expect(try running.tryPut(Bytes("1".utf8), Bytes(repeating: 7, count: 40_000)) == AlarmTests.noSpace)
     #expect(try running.alarms().count == 1)
@@ -246,7 +246,7 @@ extension RunningNode {
     let running = try RunningNode(directory.path)
     _ = try running.put([1], [1])
     _ = try running.grant(100, id: 5)
-    #expect(try running.alarm(.activate, member(running, 2)).status == 0)
+    #expect(try running.alarm(.activate, member(running, 2)).status == .ok)
     #expect(try running.tryPut([1], [2]) == AlarmTests.corrupt)
     #expect(try running.tryDelete([1]) == AlarmTests.corrupt)
     #expect(try running.tryCompact(2) == AlarmTests.corrupt)
@@ -256,8 +256,8 @@ extension RunningNode {
     #expect(try running.txn(TxnRequest(then: [.range(RangeRequest(.key([1])))])).succeeded)
     #expect(try running.everything() == [[1]: [1]])
     #expect(try running.leaseIDs() == [5] && running.hash().hash != 0)
-    #expect(try running.alarm(.deactivate, member(running, 2)).status == 0)
-    #expect(try running.tryPut([1], [2]).status == 0)
+    #expect(try running.alarm(.deactivate, member(running, 2)).status == .ok)
+    #expect(try running.tryPut([1], [2]).status == .ok)
     running.node.stop()
   }
 
@@ -275,21 +275,21 @@ extension RunningNode {
         $0.checkpoint.afterReplay = round % 2 == 0
       }
       #expect(Set(try running.alarms().map(\.description)) == wanted)
-      let refusal: UInt32 = wanted.contains { $0.contains("CORRUPT") } ? 15 : wanted.isEmpty ? 0 : 8
-      #expect(try running.tryPut([1], [1]).status == refusal)
+      let expected: StatusCode = wanted.contains { $0.contains("CORRUPT") } ? .dataLoss : wanted.isEmpty ? .ok : .resourceExhausted
+      #expect(try running.tryPut([1], [1]).status == expected)
       for _ in 0..<20 {
         let alarm = member(running, Int32.random(in: 1...2, using: &generator))
         if Bool.random(using: &generator) {
-          #expect(try running.alarm(.activate, alarm).status == 0)
+          #expect(try running.alarm(.activate, alarm).status == .ok)
           wanted.insert(alarm.description)
         } else {
-          #expect(try running.alarm(.deactivate, alarm).status == 0)
+          #expect(try running.alarm(.deactivate, alarm).status == .ok)
           wanted.remove(alarm.description)
         }
       }
       // Every third round ends without an alarm.
       if round % 3 == 0 {
-        for alarm in try running.alarms() { #expect(try running.alarm(.deactivate, alarm).status == 0) }
+        for alarm in try running.alarms() { #expect(try running.alarm(.deactivate, alarm).status == .ok) }
         wanted = []
       }
       let copy = directory.path + "/\(round)"
@@ -320,7 +320,7 @@ extension RunningNode {
     _ = try socket.frame()
     let activation = AlarmRequest(.activate, AlarmMember(memberID: id, alarm: 1))
     try socket.send(frame(.alarm, activation.encoded(), stream: 1))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
     #expect(try errors() == ["memberID:\(id) alarm:NOSPACE "])
     #expect(try client.alarms().alarms == [AlarmMember(memberID: id, alarm: 1)])
     let health = try get("/health")

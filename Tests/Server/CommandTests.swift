@@ -125,7 +125,7 @@ private final class Replay {
       var rest = list.removeAll(after: count)
       #expect(try list.count == count && list.lastIndex == last && replay.appliedIndex == last)
       var answered = 0
-      replay.applier.forEachResponse { if $0.status == 0, $0.body.count > 1_000 { answered += 1 } }
+      replay.applier.forEachResponse { if $0.status == StatusCode.ok.rawValue, $0.body.count > 1_000 { answered += 1 } }
       #expect(answered == count)
       swap(&list, &rest)
       rest.freeAll()

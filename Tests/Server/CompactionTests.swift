@@ -46,19 +46,19 @@ extension RunningNode {
     #expect(try running.compact(5000).text == "etcdserver: mvcc: required revision is a future revision")
     let answer = try running.compact(3000)
     let header = try answer.body.withUnsafeBytes { try CompactionResponse($0) }.header
-    #expect(answer.status == 0 && header.revision == 3002 && header.raftTerm == 1)
+    #expect(answer.status == .ok && header.revision == 3002 && header.raftTerm == 1)
     #expect(
       try running.compact(3000)
         == NodeAnswer(
-          status: 11, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
+          status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
     #expect(try running.waitForRemoval())
     #expect(try running.entries(running.node.store.log) == 3)
     // A physical compaction responds once a durable checkpoint contains it.
     let physical = try running.compact(3002, physical: true)
-    #expect(physical.status == 0)
+    #expect(physical.status == .ok)
     #expect(running.node.database.durableWords[StoreWord.removedRevision] == 3002)
     #expect(try running.entries(running.node.store.log) == 1)
-    #expect(try running.compact(3002, physical: true).status == 11)
+    #expect(try running.compact(3002, physical: true).status == .outOfRange)
     running.node.stop()
     #expect(running.sink.duplicateCount == 0)
   }

@@ -24,7 +24,7 @@ import Testing
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
     _ = try client.put(PutRequest(key: [1], value: [UInt8](repeating: 1, count: 10_000)))
     #expect(try client.range(RangeRequest(.key([1]))).count == 1, sourceLocation: location)
-    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == 0, sourceLocation: location)
+    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == .ok, sourceLocation: location)
   }
 
   @Test(arguments: NativeFrontendTests.kinds) func incompleteRequestsStayWithinTheMemoryBudget(_ kind: ReactorKind)
@@ -49,7 +49,7 @@ import Testing
     #expect(eventually { server.group.memory.held == 0 })
     let socket = try greeted(server)
     try socket.send(request)
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
   }
 
   /// Once memory is free again, the paused requests are read and served.
@@ -61,7 +61,7 @@ import Testing
     let senders = sockets.map { socket in Thread { try? socket.send(request) } }
     for sender in senders { sender.start() }
     // The other requests pause at least one. Each completes when the earlier ones have.
-    for socket in sockets { #expect(try socket.frame().header.status == 0) }
+    for socket in sockets { #expect(try socket.frame().header.code == .ok) }
     #expect(server.group.memory.timesExhausted > 0)
     #expect(eventually { server.group.memory.held == 0 })
   }
@@ -89,7 +89,7 @@ import Testing
     // A client that starts reading late receives every response.
     for stream in 1...8 {
       let (header, body) = try greedy[0].frame()
-      #expect(header.stream == stream && header.status == 0 && body.count > 3_500_000)
+      #expect(header.stream == stream && header.code == .ok && body.count > 3_500_000)
     }
     greedy = []
     #expect(eventually { server.group.memory.held == 0 })
@@ -179,7 +179,7 @@ import Testing
     usleep(400_000)
     for _ in 0..<3 {
       let answer = try GRPCSocket(server).call(GRPCPath.range, all)
-      #expect(answer.status == 0 && answer.data.count > 1_200_000)
+      #expect(answer.status == .ok && answer.data.count > 1_200_000)
     }
     withExtendedLifetime(slow) {}
   }

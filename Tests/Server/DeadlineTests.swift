@@ -41,7 +41,7 @@ import Testing
     }
     let socket = try connect(server)
     try socket.send(request(.put, putBody("a", [1]), stream: 1, deadline_ms: 60_000))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
     fault.set(.stuck)
     let begun = Date()
     try socket.send(
@@ -55,20 +55,20 @@ import Testing
       let (header, body) = try socket.frame()
       let least = try #require(earliest[header.stream])
       earliest[header.stream] = nil
-      #expect(header.status == StatusCode.deadlineExceeded.rawValue && String(decoding: body, as: UTF8.self) == late)
+      #expect(header.code == .deadlineExceeded && String(decoding: body, as: UTF8.self) == late)
       #expect(Date().timeIntervalSince(begun) >= least)
       #expect(setting("NEEDLETAIL_TIMED") == nil || Date().timeIntervalSince(begun) < least + 0.15)
     }
     // Reads continue, and a stream ID may be reused immediately.
     try socket.send(request(.range, rangeBody("a"), stream: 2, deadline_ms: 60_000))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
     fault.set(.working)
     // Each call that still waits gets one response. The responses of expired calls are dropped, but their writes are
     // applied.
     var streams: Set<UInt32> = []
     for _ in 0..<2 {
       let (header, _) = try socket.frame()
-      #expect(header.status == 0)
+      #expect(header.code == .ok)
       streams.insert(header.stream)
     }
     #expect(streams == [4, 5])
@@ -88,16 +88,16 @@ import Testing
     func grant(_ id: Int64) throws {
       try socket.send(
         request(.leaseGrant, LeaseGrantRequest(ttl: 600, id: id).encoded(), stream: 1, deadline_ms: 0))
-      #expect(try socket.frame().header.status == 0)
+      #expect(try socket.frame().header.code == .ok)
     }
     func lock(_ id: Int64) -> Bytes { LockRequest(name: Bytes("n".utf8), lease: id).encoded() }
     try grant(1)
     try grant(2)
     try socket.send(request(.lock, lock(1), stream: 2, deadline_ms: 60_000))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
     try socket.send(request(.lock, lock(2), stream: 3, deadline_ms: 200))
     let (header, body) = try socket.frame()
-    #expect(header.stream == 3 && header.status == StatusCode.deadlineExceeded.rawValue)
+    #expect(header.stream == 3 && header.code == .deadlineExceeded)
     #expect(String(decoding: body, as: UTF8.self) == late)
     var count: Int64 = 2
     for _ in 0..<2_000 where count != 1 {

@@ -181,17 +181,17 @@ private enum Text {
       _ = try socket.frame()
     }
 
-    func call(_ method: NeedletailTransport.Method, _ body: Bytes) throws -> (status: UInt32, body: Bytes) {
+    func call(_ method: NeedletailTransport.Method, _ body: Bytes) throws -> (status: StatusCode, body: Bytes) {
       stream += 1
       try socket.send(frame(method, body, stream: stream))
       let (header, answer) = try socket.frame()
       #expect(header.stream == stream)
-      return (header.status, answer)
+      return (header.code, answer)
     }
 
     func succeed(_ method: NeedletailTransport.Method, _ body: Bytes) throws {
       let answer = try call(method, body)
-      try #require(answer.status == 0, "\(method): \(String(decoding: answer.body, as: UTF8.self))")
+      try #require(answer.status == .ok, "\(method): \(String(decoding: answer.body, as: UTF8.self))")
     }
 
     func check(_ refusals: [Refusal]) throws {
@@ -199,7 +199,7 @@ private enum Text {
         let answer = try call(refusal.method, refusal.body)
         let text = String(decoding: answer.body, as: UTF8.self)
         #expect(
-          answer.status == refusal.code.rawValue && text == refusal.text,
+          answer.status == refusal.code && text == refusal.text,
           "\(refusal.method) number \(at): \(answer.status) \(text)")
       }
     }

@@ -24,22 +24,22 @@ import Testing
     let server = try RunningServer(kind)
     defer { server.stop() }
     let bystander = try GRPCSocket(server)
-    #expect(try bystander.call(GRPCPath.put, putBody("k", [1])).status == 0)
+    #expect(try bystander.call(GRPCPath.put, putBody("k", [1])).status == .ok)
     let before = try residentBytes()
     let ping = HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)).bytes
     let settings = HTTP2Frame(kind: HTTP2Frame.Kind.settings).bytes
     let head = HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 0, stream: 1, payload: grpcHead(GRPCPath.range)).bytes
     let more = HTTP2Frame(kind: HTTP2Frame.Kind.continuation, flags: 0, stream: 1, payload: literal("a", "b")).bytes
-    let floods: [(String, [UInt8], UInt32?)] = [
-      ("pings", (0..<5_000).flatMap { _ in ping }, 11),
-      ("settings", (0..<5_000).flatMap { _ in settings }, 11),
+    let floods: [(String, [UInt8], HTTP2Error?)] = [
+      ("pings", (0..<5_000).flatMap { _ in ping }, .enhanceYourCalm),
+      ("settings", (0..<5_000).flatMap { _ in settings }, .enhanceYourCalm),
       ("continuations", head + (0..<5_000).flatMap { _ in more }, nil),
     ]
     for (name, bytes, code) in floods {
       let client = try GRPCSocket(server)
       try pour(client, bytes, times: 20)
       if let code { #expect(client.goAway?.code == code, "\(name)") }
-      #expect(try bystander.call(GRPCPath.range, rangeBody("k")).status == 0, "\(name)")
+      #expect(try bystander.call(GRPCPath.range, rangeBody("k")).status == .ok, "\(name)")
     }
     // Streams that are opened and reset at once.
     let rapid = try GRPCSocket(server)
@@ -47,11 +47,11 @@ import Testing
     for i in 0..<20_000 {
       let id = UInt32(2 * i + 1)
       bytes += rapid.request(id, GRPCPath.put, putBody("k", [1]))
-      bytes += HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)).bytes
+      bytes += HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)).bytes
     }
     try pour(rapid, bytes, times: 1)
     #expect(rapid.goAway != nil)
-    #expect(try bystander.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try bystander.call(GRPCPath.range, rangeBody("k")).status == .ok)
     #expect(try residentBytes() - before < 200 << 20)
   }
 
@@ -70,9 +70,9 @@ import Testing
     for _ in 0..<300 {
       let id = try client.open(GRPCPath.watch, SeenWatch(key: [0], end: [0], start: 0).request, isEnd: false)
       _ = try client.messages(id, 1)
-      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)))
+      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)))
     }
-    #expect(try client.call(GRPCPath.put, putBody("k", [1])).status == 0)
+    #expect(try client.call(GRPCPath.put, putBody("k", [1])).status == .ok)
     #expect(try client.messages(other, 2).count == 2 && client.goAway == nil)
   }
 
@@ -85,11 +85,11 @@ import Testing
     let bytes = (0..<4_500).flatMap { i in
       let id = UInt32(2 * i + 10_001)
       return client.request(id, GRPCPath.watch, create, isEnd: false)
-        + HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)).bytes
+        + HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)).bytes
     }
     try client.socket.send(bytes)
     try client.socket.send(client.request(30_001, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(30_001).status == 0 && client.goAway == nil)
+    #expect(try client.answer(30_001).status == .ok && client.goAway == nil)
   }
 
   /// Covers requests that are cancelled before they are served, and those that the server resets for a client's error.
@@ -99,7 +99,7 @@ import Testing
     limits.resetsPerSecond = 0
     let server = try RunningServer(kind, http2: limits)
     defer { server.stop() }
-    let reset = (HTTP2Frame.Kind.reset, UInt32(8))
+    let reset = (HTTP2Frame.Kind.reset, HTTP2Error.cancel.rawValue)
     let windowBeyondAll = (HTTP2Frame.Kind.window, UInt32(Int32.max))
     for (path, (kind, number)) in [(GRPCPath.put, reset), (GRPCPath.watch, reset), (GRPCPath.put, windowBeyondAll)] {
       let client = try GRPCSocket(server)
@@ -114,7 +114,7 @@ import Testing
         while client.pongs < (count == 10 ? 1 : 2), try client.step() != nil {}
       }
       try client.drain()
-      #expect(client.goAway?.code == 11 && client.goAway?.text == "too_many_resets")
+      #expect(client.goAway?.code == .enhanceYourCalm && client.goAway?.text == "too_many_resets")
     }
   }
 
@@ -124,7 +124,7 @@ import Testing
     let client = try GRPCSocket(server)
     for i in 0..<20 {
       try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: UInt8(i), count: 8)))
-      #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
+      #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
     }
     #expect(client.pongs == 20 && client.goAway == nil)
     // Without a call in between, the fourth ping exceeds the limit.
@@ -132,7 +132,7 @@ import Testing
       try? client.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
     }
     try client.drain()
-    #expect(client.goAway?.code == 11 && client.goAway?.text == "too_many_pings")
+    #expect(client.goAway?.code == .enhanceYourCalm && client.goAway?.text == "too_many_pings")
   }
 
   @Test func largeHeadersAreAcceptedAndAnHPACKBombIsRejected() throws {
@@ -142,11 +142,11 @@ import Testing
     let long = String(repeating: "x", count: 4_000)
     let fine = try client.answer(
       client.open(GRPCPath.range, rangeBody("k"), [("a", long), ("b", long), ("c", long)]))
-    #expect(fine.status == 0)
+    #expect(fine.status == .ok)
     // In two frames.
     let token = String(repeating: "y", count: 16_000)
     let more = [("authorization", token), ("b", token), ("c", token)]
-    #expect(try client.answer(client.open(GRPCPath.range, rangeBody("k"), more)).status == 0)
+    #expect(try client.answer(client.open(GRPCPath.range, rangeBody("k"), more)).status == .ok)
     // The block fits its frames but decodes to more than 64 KiB, because it repeats one field of HPACK's table.
     let stored: [UInt8] = [0x40, 1, 97] + literal("", long).dropFirst(2)
     let bomb = grpcHead(GRPCPath.range) + stored + [UInt8](repeating: 0xbe, count: 10_000)
@@ -154,7 +154,7 @@ import Testing
     let refused = try client.answer(101)
     #expect(refused.fields[":status"] == "431" || refused.resetCode != nil)
     try client.socket.send(client.request(103, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(103).status == 0)
+    #expect(try client.answer(103).status == .ok)
   }
 
   /// Incomplete requests beyond a connection's memory limit are rejected.
@@ -167,8 +167,8 @@ import Testing
     let ids = try (0..<120).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
     for id in ids { try client.socket.send(client.data(id, Array(part), isEnd: false)) }
     let answer = try client.answer(try #require(ids.last))
-    #expect(answer.status == 8 && answer.text == "needletail: too many unfinished requests")
-    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(answer.status == .resourceExhausted && answer.text == "needletail: too many unfinished requests")
+    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
   @Test func exceedingTheStreamLimitIsAProtocolError() throws {
@@ -178,16 +178,16 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     // The client must acknowledge the limit first.
-    #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
     let ids = try (0..<300).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
     // The client has acknowledged the limit, so exceeding it is a protocol error.
     try client.drain()
-    #expect(client.goAway?.code == 1 && ids.count > 256)
+    #expect(client.goAway?.code == .protocolError && ids.count > 256)
     let honest = try GRPCSocket(server)
-    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
     let all = try (0..<256).map { _ in try honest.open(GRPCPath.put, nil, isEnd: false) }
     for id in all { try honest.socket.send(honest.data(id, grpcMessage(putBody("k", [1])), isEnd: true)) }
-    for id in all { #expect(try honest.answer(id).status == 0) }
+    for id in all { #expect(try honest.answer(id).status == .ok) }
   }
 
   /// Sends random frames, random bytes, and truncated or corrupted requests. The seed reproduces a failure.
@@ -210,7 +210,7 @@ import Testing
       client.socket.finishSending()
       try client.drain()
     }
-    #expect(try GRPCSocket(server).call(GRPCPath.put, putBody("k", [1])).status == 0, "seed \(seed)")
+    #expect(try GRPCSocket(server).call(GRPCPath.put, putBody("k", [1])).status == .ok, "seed \(seed)")
     #expect(server.hasReaders(0))
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
   }
@@ -234,7 +234,7 @@ import Testing
       return client.request(id, paths.randomElement(using: &random) ?? "", body, more, packed: true)
     case 2:
       return client.request(id, paths.randomElement(using: &random) ?? "", body)
-        + HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)).bytes
+        + HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)).bytes
     case 3:
       return client.request(id, paths.randomElement(using: &random) ?? "", body, isEnd: false)
         + client.data(id, noise, isEnd: Bool.random(using: &random))

@@ -37,11 +37,11 @@ import Testing
       if cut % 3 == 0 { usleep(300) }
       try client.socket.send(Array(bytes[at...]))
       let answer = try client.answer(1)
-      #expect(answer.status == 0 && answer.messages.count == 1 && answer.fields[":status"] == "200")
+      #expect(answer.status == .ok && answer.messages.count == 1 && answer.fields[":status"] == "200")
       #expect(answer.fields["content-type"] == "application/grpc")
       try client.socket.send(client.request(3, GRPCPath.range, rangeBody("key")))
       let read = try client.answer(3)
-      #expect(read.status == 0)
+      #expect(read.status == .ok)
       #expect(try range(read.messages[0]).kvs.first?.value == [1, 2, UInt8(truncatingIfNeeded: cut)])
     }
   }
@@ -51,7 +51,7 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     for i in 0..<200 { try client.open(GRPCPath.put, putBody("k\(i)", [UInt8(i)])) }
-    for i in 0..<200 { #expect(try client.answer(UInt32(2 * i + 1)).status == 0) }
+    for i in 0..<200 { #expect(try client.answer(UInt32(2 * i + 1)).status == .ok) }
     let ids = try (0..<200).map { try client.open(GRPCPath.range, rangeBody("k\($0)")) }
     for (i, id) in ids.enumerated() {
       #expect(try range(try client.answer(id).messages[0]).kvs.first?.value == [UInt8(i)])
@@ -63,19 +63,19 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let large = [UInt8](repeating: 7, count: 1_700_000)
-    let cases: [(String, [UInt8], Int, String)] = [
-      (GRPCPath.range, [], 3, "etcdserver: key is not provided"),
-      (GRPCPath.put, putBody("", [1]), 3, "etcdserver: key is not provided"),
-      (GRPCPath.put, putBody("k", large), 3, "etcdserver: request is too large"),
-      (GRPCPath.put, putBody("", large), 3, "etcdserver: key is not provided"),
+    let cases: [(String, [UInt8], StatusCode, String)] = [
+      (GRPCPath.range, [], .invalidArgument, "etcdserver: key is not provided"),
+      (GRPCPath.put, putBody("", [1]), .invalidArgument, "etcdserver: key is not provided"),
+      (GRPCPath.put, putBody("k", large), .invalidArgument, "etcdserver: request is too large"),
+      (GRPCPath.put, putBody("", large), .invalidArgument, "etcdserver: key is not provided"),
       (
-        GRPCPath.put, [UInt8](repeating: 1, count: 3 << 20), 8,
+        GRPCPath.put, [UInt8](repeating: 1, count: 3 << 20), .resourceExhausted,
         "grpc: received message larger than max (3145728 vs. 2097152)"
       ),
-      (GRPCPath.range, [0x0a, 0x7f], 3, "needletail: malformed RangeRequest: message ends inside a field"),
-      ("/etcdserverpb.KV/Nope", [], 12, "unknown method Nope for service etcdserverpb.KV"),
-      ("/nope.Nope/Nope", [], 12, "unknown service nope.Nope"),
-      ("/nope", [], 12, "malformed method name: \"/nope\""),
+      (GRPCPath.range, [0x0a, 0x7f], .invalidArgument, "needletail: malformed RangeRequest: message ends inside a field"),
+      ("/etcdserverpb.KV/Nope", [], .unimplemented, "unknown method Nope for service etcdserverpb.KV"),
+      ("/nope.Nope/Nope", [], .unimplemented, "unknown service nope.Nope"),
+      ("/nope", [], .unimplemented, "malformed method name: \"/nope\""),
     ]
     for (path, body, code, text) in cases {
       let answer = try client.call(path, body)
@@ -83,20 +83,20 @@ import Testing
     }
     // These get different errors: no message, a partial message, and a compressed one without a declared encoding.
     let empty = try client.answer(client.open(GRPCPath.range))
-    #expect(empty.status == 2 && empty.text == "EOF")
+    #expect(empty.status == .unknown && empty.text == "EOF")
     let id = try client.open(GRPCPath.range, nil, isEnd: false)
     try client.socket.send(client.data(id, [0, 0, 0, 0, 9, 1], isEnd: true))
     #expect(try client.answer(id).text == "unexpected EOF")
-    #expect(try client.answer(client.open(GRPCPath.range, [1], packed: true)).status == 13)
-    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status == 12)
-    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-timeout", "5x")])).status == 13)
+    #expect(try client.answer(client.open(GRPCPath.range, [1], packed: true)).status == .internal)
+    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status == .unimplemented)
+    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-timeout", "5x")])).status == .internal)
     // Not gRPC.
     let plain = HTTP2Frame(
       kind: HTTP2Frame.Kind.headers, flags: 5, stream: 101, payload: grpcHead(GRPCPath.range, type: "text/plain"))
     try client.send(plain)
     #expect(try client.answer(101).fields[":status"] == "415")
     try client.socket.send(client.request(103, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(103).status == 0)
+    #expect(try client.answer(103).status == .ok)
   }
 
   @Test func healthCheckReportsServingAndRejectsUnknownServices() throws {
@@ -104,9 +104,9 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let answer = try client.call("/grpc.health.v1.Health/Check", [])
-    #expect(answer.status == 0 && answer.messages == [[8, 1]])
+    #expect(answer.status == .ok && answer.messages == [[8, 1]])
     let other = try client.call("/grpc.health.v1.Health/Check", [10, 1, 120])
-    #expect(other.status == 5 && other.text == "unknown service")
+    #expect(other.status == .notFound && other.text == "unknown service")
   }
 
   @Test func gzipRequestsAreDecompressedAndBombsRejected() throws {
@@ -116,15 +116,15 @@ import Testing
     let packed = try gzip(putBody("packed", [UInt8](repeating: 5, count: 100_000)))
     #expect(packed.count < 1_000)
     let stored = try client.answer(client.open(GRPCPath.put, packed, [("grpc-encoding", "gzip")], packed: true))
-    #expect(stored.status == 0)
+    #expect(stored.status == .ok)
     let read = try client.call(GRPCPath.range, rangeBody("packed"))
     #expect(try range(read.messages[0]).kvs.first?.value.count == 100_000)
     let bomb = try gzip([UInt8](repeating: 0, count: 64 << 20))
     let refused = try client.answer(client.open(GRPCPath.put, bomb, [("grpc-encoding", "gzip")], packed: true))
-    #expect(refused.status == 8)
+    #expect(refused.status == .resourceExhausted)
     let cut = try client.answer(
       client.open(GRPCPath.put, Array(packed.dropLast(9)), [("grpc-encoding", "gzip")], packed: true))
-    #expect(cut.status == 13)
+    #expect(cut.status == .internal)
   }
 
   private func gzip(_ bytes: [UInt8]) throws -> [UInt8] {
@@ -147,18 +147,18 @@ import Testing
     let writer = try GRPCSocket(server)
     for i in 0..<40 {
       let put = try writer.call(GRPCPath.put, putBody("big\(100 + i)", [UInt8](repeating: UInt8(i), count: 100_000)))
-      #expect(put.status == 0)
+      #expect(put.status == .ok)
     }
     for window in [UInt32(65_535), 1_000, 4 << 20] {
       let client = try GRPCSocket(server, window: window)
       for limit in [Int64(1), 3, 9, 12, 40] {
         let answer = try client.call(GRPCPath.range, rangesBody("big", end: "bih", limit: limit))
         let response = try range(answer.messages[0])
-        #expect(answer.status == 0 && response.kvs.count == Int(limit) && response.count == 40)
+        #expect(answer.status == .ok && response.kvs.count == Int(limit) && response.count == 40)
         #expect(response.kvs.enumerated().allSatisfy { $1.value == [UInt8](repeating: UInt8($0), count: 100_000) })
       }
       let stream = try client.call(GRPCPath.rangeStream, rangesBody("big", end: "bih"))
-      #expect(stream.status == 0 && stream.messages.count > 5)
+      #expect(stream.status == .ok && stream.messages.count > 5)
       let parts = try stream.messages.map { body in
         try body.withUnsafeBytes { bytes in
           var reader = ProtoReader(bytes)
@@ -177,14 +177,14 @@ import Testing
     defer { server.stop() }
     let slow = try GRPCSocket(server, window: 0)
     let quick = try GRPCSocket(server)
-    #expect(try quick.call(GRPCPath.put, putBody("k", [UInt8](repeating: 9, count: 100_000))).status == 0)
+    #expect(try quick.call(GRPCPath.put, putBody("k", [UInt8](repeating: 9, count: 100_000))).status == .ok)
     let ids = try (0..<100).map { _ in try slow.open(GRPCPath.range, rangeBody("k")) }
-    for _ in 0..<50 { #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == 0) }
+    for _ in 0..<50 { #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == .ok) }
     slow.opensWindows = false
     for id in ids { try slow.open(window: 200_000, id) }
     for id in ids { #expect(try slow.answer(id).data.count > 100_000) }
     // A call succeeds although a stalled stream precedes it.
-    #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
   @Test(arguments: kinds) func aWatchSurvivesAHalfCloseAndEndsOnAReset(_ kind: ReactorKind) throws {
@@ -194,7 +194,7 @@ import Testing
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request
     let id = try client.open(GRPCPath.watch, create, isEnd: false)
     #expect(try watched(client.messages(id, 1)[0]).created)
-    for i in 0..<20 { #expect(try client.call(GRPCPath.put, putBody("w", [UInt8(i)])).status == 0) }
+    for i in 0..<20 { #expect(try client.call(GRPCPath.put, putBody("w", [UInt8(i)])).status == .ok) }
     var events: [[UInt8]] = []
     var seen = 1
     while events.count < 20 {
@@ -205,10 +205,10 @@ import Testing
     #expect(events == (0..<20).map { [UInt8($0)] })
     // A client that has half-closed the stream still receives events.
     try client.socket.send(client.data(id, [], isEnd: true))
-    #expect(try client.call(GRPCPath.put, putBody("w", [99])).status == 0)
+    #expect(try client.call(GRPCPath.put, putBody("w", [99])).status == .ok)
     #expect(try watched(client.messages(id, seen + 1)[seen]).events.map(\.kv.value) == [[99]])
     // A reset ends the watch and frees its watcher.
-    try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(8)))
+    try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)))
     let deadline = Date() + 20
     while server.node.watch.figures.watchers.load(ordering: .relaxed) != 0, Date() < deadline { usleep(1_000) }
     #expect(server.node.watch.figures.watchers.load(ordering: .relaxed) == 0)
@@ -218,12 +218,12 @@ import Testing
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
-    #expect(try client.call(GRPCPath.grant, LeaseGrantRequest(ttl: 100, id: 7).encoded()).status == 0)
+    #expect(try client.call(GRPCPath.grant, LeaseGrantRequest(ttl: 100, id: 7).encoded()).status == .ok)
     let id = try client.open(GRPCPath.keepAlive, LeaseRequest(7).encoded(), isEnd: false)
     for i in 0..<50 { try client.message(id, LeaseRequest(i % 2 == 0 ? 8 : 7).encoded(), isEnd: i == 49) }
     let answer = try client.answer(id)
     let times = try answer.messages.map { try $0.withUnsafeBytes { try LeaseResponse($0).ttl } }
-    #expect(answer.status == 0 && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
+    #expect(answer.status == StatusCode.ok && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
   }
 
   @Test func deadlinesEndCallsAndStreams() throws {
@@ -236,11 +236,11 @@ import Testing
     for timeout in ["300m", "5S"] where answer.messages.isEmpty {
       answer = try client.answer(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
     }
-    #expect(answer.status == 4 && answer.text == "context deadline exceeded" && answer.messages.count == 1)
-    #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == 4)
+    #expect(answer.status == .deadlineExceeded && answer.text == "context deadline exceeded" && answer.messages.count == 1)
+    #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == .deadlineExceeded)
     for timeout in ["9S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {
-      #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", timeout)]).status == 0, "\(timeout)")
-      #expect(try client.call(GRPCPath.put, putBody("k", [1]), [("grpc-timeout", timeout)]).status == 0, "\(timeout)")
+      #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
+      #expect(try client.call(GRPCPath.put, putBody("k", [1]), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
     }
   }
 
@@ -270,7 +270,7 @@ import Testing
         }
       }
     }
-    #expect(answer.status == 0 && file.count > 900_000 && file.count % 512 == 32)
+    #expect(answer.status == .ok && file.count > 900_000 && file.count % 512 == 32)
     let folder = try TemporaryDirectory()
     let path = folder.path + "/snapshot"
     try Data(file).write(to: URL(fileURLWithPath: path))
@@ -289,16 +289,17 @@ import Testing
     let watch = try client.open(GRPCPath.watch, create, isEnd: false)
     _ = try client.messages(watch, 1)
     let idle = try GRPCSocket(server)
-    #expect(try idle.call(GRPCPath.put, putBody("k", [1])).status == 0)
+    #expect(try idle.call(GRPCPath.put, putBody("k", [1])).status == .ok)
     let puts = try (0..<50).map { _ in try client.open(GRPCPath.put, putBody("k", [1])) }
-    #expect(try client.answer(puts[0]).status == 0)
+    #expect(try client.answer(puts[0]).status == .ok)
     let stopping = Thread { server.stop() }
     stopping.start()
-    #expect(try client.answer(watch).status == 14 && client.answers[watch]?.text == "etcdserver: server stopped")
+    #expect(try client.answer(watch).status == .unavailable && client.answers[watch]?.text == "etcdserver: server stopped")
     try client.drain()
     try idle.drain()
-    #expect(client.goAway?.code == 0 && idle.goAway?.code == 0)
-    #expect(puts.allSatisfy { [0, 14, nil].contains(client.answers[$0]?.status) })
+    #expect(client.goAway?.code == HTTP2Error.none && idle.goAway?.code == HTTP2Error.none)
+    let allowed: [StatusCode?] = [.ok, .unavailable, nil]
+    #expect(puts.allSatisfy { allowed.contains(client.answers[$0]?.status) })
     server.stop()
   }
 }

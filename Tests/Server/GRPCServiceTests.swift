@@ -17,7 +17,7 @@ import Testing
     let member = AlarmMember(memberID: server.node.store.identity.memberID, alarm: kind)
     let answer = try GRPCSocket(server).call(
       "/etcdserverpb.Maintenance/Alarm", AlarmRequest(action, member).encoded())
-    #expect(answer.status == 0)
+    #expect(answer.status == .ok)
   }
 
   @Test(arguments: kinds) func aHealthWatchReportsAlarmsAndTheStop(_ kind: ReactorKind) throws {
@@ -44,13 +44,13 @@ import Testing
     #expect(client.answers[unknown]?.messages == [[8, 3]])
     server.stop()
     let end = try client.answer(whole)
-    #expect(end.messages.last == [8, 2] && end.status == 14)
+    #expect(end.messages.last == [8, 2] && end.status == .unavailable)
     // A missing or malformed request message is an error.
     let again = try RunningServer(kind)
     defer { again.stop() }
     let other = try GRPCSocket(again)
     #expect(try other.answer(other.open(Self.watchHealth)).text == "EOF")
-    #expect(try other.call(Self.watchHealth, [10, 9]).status == 3)
+    #expect(try other.call(Self.watchHealth, [10, 9]).status == .invalidArgument)
   }
 
   // MARK: - Reflection
@@ -101,7 +101,7 @@ import Testing
       for file in described { #expect((file[3] ?? []).allSatisfy { names.contains(text($0)) }) }
     }
     try client.socket.send(client.data(stream, [], isEnd: true))
-    #expect(try client.answer(stream).status == 0)
+    #expect(try client.answer(stream).status == .ok)
   }
 
   @Test func reflectionReportsUnknownFilesAndSymbolsAsErrors() throws {
@@ -122,8 +122,8 @@ import Testing
       #expect(try fields(client.messages(try client.open(reflection("v1"), asking(4, name)), 1)[0])[4] != nil)
     }
     #expect(try fields(client.call(reflection("v1"), asking(6, "mvccpb.KeyValue")).messages[0])[5] != nil)
-    #expect(try client.call(reflection("v1"), []).status == 3)
-    #expect(try client.call(reflection("v1"), [26, 9]).status == 3)
+    #expect(try client.call(reflection("v1"), []).status == .invalidArgument)
+    #expect(try client.call(reflection("v1"), [26, 9]).status == .invalidArgument)
   }
 
   /// The responses buffered for a client that does not read are bounded. It receives all of them once it reads.
@@ -144,7 +144,7 @@ import Testing
     #expect(held > HTTP2Limits().heldBytes / 2 && held < HTTP2Limits().heldBytes + 2 * size, "\(held)")
     try client.open(window: 1 << 30, id)
     let answer = try client.answer(id)
-    #expect(answer.status == 0 && answer.data.count == (count + 1) * size)
+    #expect(answer.status == .ok && answer.data.count == (count + 1) * size)
   }
 
   // MARK: - Limits
@@ -156,8 +156,8 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let large = try client.call(GRPCPath.put, [UInt8](repeating: 1, count: 1_001))
-    #expect(large.status == 8 && large.text == "grpc: received message larger than max (1001 vs. 1000)")
-    #expect(try client.call(GRPCPath.put, putBody("k", [UInt8](repeating: 1, count: 900))).status == 0)
+    #expect(large.status == .resourceExhausted && large.text == "grpc: received message larger than max (1001 vs. 1000)")
+    #expect(try client.call(GRPCPath.put, putBody("k", [UInt8](repeating: 1, count: 900))).status == .ok)
   }
 
   /// The server pings an idle client, and disconnects it unless it responds.
@@ -176,7 +176,7 @@ import Testing
         while silent.answers[put]?.isEnded != true, let frame = try silent.step() {
           if frame.kind == HTTP2Frame.Kind.ping { pings += 1 }
         }
-        #expect(silent.answers[put]?.status == 0)
+        #expect(silent.answers[put]?.status == .ok)
         return silent
       }
       while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
@@ -190,8 +190,8 @@ import Testing
           #expect(frame.flags == 0)
           try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
         }
-        #expect(try honest.answer(get).status == 0)
-        #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == 0)
+        #expect(try honest.answer(get).status == .ok)
+        #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
       }
     }
   }
@@ -203,7 +203,7 @@ import Testing
     let server = try RunningServer(.auto, http2: limits)
     defer { server.stop() }
     let client = try GRPCSocket(server)
-    #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
     // With an open stream any number of pings is allowed. Without one, pings are unnecessary and limited.
     let watch = try client.open(Self.watchHealth, [])
     _ = try client.messages(watch, 1)
@@ -211,16 +211,16 @@ import Testing
     for _ in 0..<20 { try client.send(ping) }
     while client.pongs < 20, try client.step() != nil {}
     #expect(client.pongs == 20 && client.goAway == nil)
-    try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: watch, payload: bigEndian(8)))
+    try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: watch, payload: bigEndian(HTTP2Error.cancel.rawValue)))
     for _ in 0..<20 { try? client.send(ping) }
     try client.drain()
     #expect(client.goAway?.text == "too_many_pings")
     // Opens more streams than the advertised limit.
     let greedy = try GRPCSocket(server)
-    #expect(try greedy.call(GRPCPath.range, rangeBody("k")).status == 0)
+    #expect(try greedy.call(GRPCPath.range, rangeBody("k")).status == .ok)
     for _ in 0..<4 { try greedy.open(GRPCPath.put, nil, isEnd: false) }
     try greedy.drain()
-    #expect(greedy.goAway?.code == 1)
+    #expect(greedy.goAway?.code == .protocolError)
   }
 
   /// etcd's byte counters cover gRPC messages only, and exclude other protocols.

@@ -20,9 +20,12 @@ struct GRPCAnswer {
   var fields: [String: String] = [:]
   var data: [UInt8] = []
   var isEnded = false
-  var resetCode: UInt32?
+  var resetCode: HTTP2Error?
 
-  var status: Int? { fields["grpc-status"].flatMap(Int.init) }
+  var status: StatusCode? {
+    guard let text = fields["grpc-status"], let number = UInt32(text) else { return nil }
+    return StatusCode(wire: number)
+  }
   var text: String { fields["grpc-message"]?.removingPercentEncoding ?? "" }
   var messages: [[UInt8]] {
     var rest = data[...]
@@ -41,7 +44,7 @@ final class GRPCSocket {
   let socket: PlainSocket
   private let inflater: OpaquePointer
   private(set) var answers: [UInt32: GRPCAnswer] = [:]
-  private(set) var goAway: (code: UInt32, text: String)?
+  private(set) var goAway: (code: HTTP2Error, text: String)?
   private(set) var pongs = 0
   var opensWindows = true
   private var nextStream: UInt32 = 1
@@ -135,14 +138,15 @@ final class GRPCSocket {
       answers[id, default: GRPCAnswer()].data += frame.payload
       if opensWindows, !frame.payload.isEmpty { try open(window: UInt32(frame.payload.count), id) }
     case HTTP2Frame.Kind.reset:
-      answers[id, default: GRPCAnswer()].resetCode = frame.payload.reduce(0) { $0 << 8 | UInt32($1) }
+      let code: UInt32 = frame.payload.reduce(0) { $0 << 8 | UInt32($1) }
+      answers[id, default: GRPCAnswer()].resetCode = HTTP2Error(wire: code)
     case HTTP2Frame.Kind.ping where frame.flags & 1 == 1: pongs += 1
     case HTTP2Frame.Kind.goAway:
       let code = frame.payload[4..<8].reduce(0) { $0 << 8 | UInt32($1) }
-      goAway = (code, String(decoding: frame.payload[8...], as: UTF8.self))
+      goAway = (HTTP2Error(wire: code), String(decoding: frame.payload[8...], as: UTF8.self))
     default: break
     }
-    if frame.kind <= 1, frame.flags & 1 == 1 { answers[id, default: GRPCAnswer()].isEnded = true }
+    if frame.kind <= HTTP2Frame.Kind.headers, frame.flags & 1 == 1 { answers[id, default: GRPCAnswer()].isEnded = true }
   }
 
   func open(window: UInt32, _ id: UInt32) throws {

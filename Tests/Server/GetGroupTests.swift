@@ -19,7 +19,7 @@ import Testing
     let client = try GRPCSocket(server)
     for i in 0..<40 {
       let value = [UInt8](repeating: UInt8(i), count: i % 13 == 7 ? 20_000 : i * 5)
-      #expect(try client.call(GRPCPath.put, putBody(key(i), value)).status == 0)
+      #expect(try client.call(GRPCPath.put, putBody(key(i), value)).status == .ok)
     }
     return client
   }
@@ -45,7 +45,7 @@ import Testing
         let (together, alone) = (
           try client.answer(UInt32(2 * i + 1)), try single.call(GRPCPath.range, request + unknown)
         )
-        #expect(together.status == 0 && together.messages == alone.messages)
+        #expect(together.status == .ok && together.messages == alone.messages)
       }
     }
   }
@@ -76,7 +76,7 @@ import Testing
       for (client, request) in zip(clients, bytes) { try client.socket.send(request) }
       for (client, (path, body)) in zip(clients, calls) {
         let (together, alone) = (try client.answer(id), try single.call(path, body + unknown))
-        #expect(together.status == 0 && together.messages == alone.messages)
+        #expect(together.status == .ok && together.messages == alone.messages)
       }
     }
   }
@@ -100,7 +100,7 @@ import Testing
       let requests = gets(&generator, odd: round % 4 == 0)
       let body = requests.flatMap { field(2, field(1, $0)) }
       let (quick, general) = (try client.call(GRPCPath.txn, body), try client.call(GRPCPath.txn, body + unknown))
-      #expect(quick.status == (requests.count > 40 ? 3 : 0) && quick.messages == general.messages)
+      #expect(quick.status == (requests.count > 40 ? StatusCode.invalidArgument : StatusCode.ok) && quick.messages == general.messages)
     }
   }
 
@@ -117,8 +117,8 @@ import Testing
       (GRPCPath.txn, txn + field(2, field(1, strict)), false),
     ]
     try client.socket.send(calls.indices.flatMap { client.request(UInt32(2 * $0 + 1), calls[$0].0, calls[$0].1) })
-    for (i, call) in calls.enumerated() where call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == 0) }
+    for (i, call) in calls.enumerated() where call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == .ok) }
     cluster.servers[0].stop(within_ms: 1_000)
-    for (i, call) in calls.enumerated() where !call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == 14) }
+    for (i, call) in calls.enumerated() where !call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == .unavailable) }
   }
 }

@@ -56,7 +56,7 @@ import Testing
       let requests = frame(method, body, stream: 3) + frame(.range, rangeBody("k"), stream: 5)
       try socket.send(requests + frame(.cancel, [], stream: 3))
       let answers = try [socket.frame().header, socket.frame().header].sorted { $0.stream < $1.stream }
-      #expect(answers.map(\.stream) == [3, 5] && answers.map(\.status) == [1, 0])
+      #expect(answers.map(\.stream) == [3, 5] && answers.map(\.code) == [.cancelled, .ok])
     }
     #expect(server.hasReaders(0))
   }
@@ -83,9 +83,9 @@ import Testing
     let client = try GRPCSocket(server)
     for (path, body, rpc) in [(GRPCPath.range, sorted, RPC.range), ("/etcdserverpb.KV/Txn", longTransaction, .txn)] {
       let long = try client.open(path, body)
-      #expect(try client.call(GRPCPath.range, rangeBody("k")).status == 0)
+      #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
       #expect(client.answers[long]?.isEnded != true)
-      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: long, payload: bigEndian(8)))
+      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: long, payload: bigEndian(HTTP2Error.cancel.rawValue)))
       #expect(wasCancelled(server, rpc))
     }
     #expect(server.hasReaders(0))

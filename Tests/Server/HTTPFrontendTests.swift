@@ -91,7 +91,7 @@ import Testing
     _ = try socket.frame()
     for i in 1...3 {
       try socket.send(frame(.put, putBody("k\(i)", [1]), stream: UInt32(i)))
-      #expect(try socket.frame().header.status == 0)
+      #expect(try socket.frame().header.code == .ok)
     }
     try socket.send(frame(.range, rangeBody("k1"), stream: 4) + frame(.range, [], stream: 5))
     _ = try socket.frame()

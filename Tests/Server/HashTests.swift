@@ -18,7 +18,7 @@ extension RunningNode {
 
   func hash(_ revision: Int64 = 0) throws -> HashResponse {
     let answer = try hashKV(revision)
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try HashResponse($0) }
   }
 
@@ -47,11 +47,11 @@ extension RunningNode {
     #expect(try running.hash(100).hash != newest.hash)
     #expect(
       try running.hashKV(204)
-        == NodeAnswer(status: 11, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
+        == NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
     _ = try running.compact(150)
     #expect(
       try running.hashKV(149)
-        == NodeAnswer(status: 11, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
+        == NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
     #expect(try running.hash(150).compactRevision == 150)
     let refusal = #expect(throws: StatusError.self) {
       try RunningNode.call([0xff]) { (body) throws(StatusError) in

@@ -83,7 +83,7 @@ import Testing
   private func body(_ socket: PlainSocket, _ request: RangeRequest) throws -> [UInt8] {
     try socket.send(frame(.range, request.encoded(), stream: 5))
     let (header, body) = try socket.frame()
-    #expect(header.status == 0 && header.stream == 5 && header.isEndOfStream)
+    #expect(header.code == .ok && header.stream == 5 && header.isEndOfStream)
     return body
   }
 
@@ -140,8 +140,8 @@ import Testing
         #expect(header.stream == 9 && header.isResponse)
         isOver = header.isEndOfStream
         frames += 1
-        guard header.status == 0 else {
-          #expect(request.sortTarget != .key && header.status == 3 && isOver)
+        guard header.code == .ok else {
+          #expect(request.sortTarget != .key && header.code == .invalidArgument && isOver)
           continue
         }
         #expect(body.first == 0x0a && body.count > 5)
@@ -160,7 +160,7 @@ import Testing
     #expect(server.hasReaders(0))
     for (bad, code) in [([UInt8](), StatusCode.invalidArgument), ([0x0a, 1, 7, 0x20, 0xe8, 7], .outOfRange)] {
       try socket.send(frame(.rangeStream, bad, stream: 9))
-      #expect(try socket.frame().header.status == code.rawValue)
+      #expect(try socket.frame().header.code == code)
     }
   }
 
@@ -188,7 +188,7 @@ import Testing
     var streams: Set<UInt32> = []
     for _ in 0..<83 {
       let (header, body) = try socket.frame()
-      #expect(header.status == 0 && streams.insert(header.stream).inserted)
+      #expect(header.code == .ok && streams.insert(header.stream).inserted)
       guard header.stream <= 2 else { continue }
       let answer = try body.withUnsafeBytes { try RangeResponse($0) }
       #expect(answer.count == Int64(answer.kvs.count) && answer.count > 2_000 && !answer.more)
@@ -217,13 +217,13 @@ import Testing
     }
     usleep(200_000)
     let (header, body) = try socket.frame()
-    #expect(header.stream == 1 && header.status == 0)
+    #expect(header.stream == 1 && header.code == .ok)
     let answer = try body.withUnsafeBytes { try RangeResponse($0) }
     #expect(answer.count == Int64(answer.kvs.count) && answer.count > 2_000)
     var revisions: [Int64] = []
     while revisions.count < 30 {
       let (header, body) = try socket.frame()
-      try #require(header.stream == 9 && header.status == 0)
+      try #require(header.stream == 9 && header.code == .ok)
       revisions += try body.withUnsafeBytes { try WatchResponse($0) }.events.map(\.kv.modRevision)
     }
     #expect(revisions == revisions.sorted() && Set(revisions).count == 30)
@@ -315,7 +315,7 @@ import Testing
       return socket
     }
     let header = try #require(more.last).frame().header
-    #expect(header.status == 0 && header.length > 60_000_000)
+    #expect(header.code == .ok && header.length > 60_000_000)
     #expect(eventually { server.metrics[0].handled(.range, .resourceExhausted) == 1 })
     withExtendedLifetime((slow, more)) {}
   }

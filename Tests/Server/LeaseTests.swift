@@ -16,7 +16,7 @@ extension RunningNode {
     do {
       try RunningNode.call(body) { (body) throws(StatusError) in try run(body, address) }
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
     }
     return try #require(sink.wait(for: address))
   }
@@ -55,7 +55,7 @@ extension RunningNode {
   }
 
   func read(_ answer: NodeAnswer) throws -> LeaseResponse {
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try LeaseResponse($0) }
   }
 
@@ -84,17 +84,17 @@ extension RunningNode {
     #expect(
       try running.grant(10, id: 5)
         == NodeAnswer(
-          status: 9, body: Bytes("etcdserver: lease already exists".utf8)))
+          status: .failedPrecondition, body: Bytes("etcdserver: lease already exists".utf8)))
     #expect(
       try running.grant(9_000_000_001)
         == NodeAnswer(
-          status: 11, body: Bytes("etcdserver: too large lease TTL".utf8)))
+          status: .outOfRange, body: Bytes("etcdserver: too large lease TTL".utf8)))
     #expect(
       try running.put([1], lease: 77)
         == NodeAnswer(
-          status: 5, body: Bytes("etcdserver: requested lease not found".utf8)))
-    #expect(try running.put([2], lease: granted.id).status == 0)
-    #expect(try running.put([1], lease: granted.id).status == 0)
+          status: .notFound, body: Bytes("etcdserver: requested lease not found".utf8)))
+    #expect(try running.put([2], lease: granted.id).status == .ok)
+    #expect(try running.put([1], lease: granted.id).status == .ok)
     let left = try running.timeToLive(granted.id, keys: true)
     let least = 98 - Int64(Date().timeIntervalSince(begun))
     #expect(left.id == granted.id && left.grantedTTL == 100 && left.ttl >= least && left.ttl <= 100)
@@ -111,7 +111,7 @@ extension RunningNode {
     #expect(
       try running.revoke(granted.id)
         == NodeAnswer(
-          status: 5, body: Bytes("etcdserver: requested lease not found".utf8)))
+          status: .notFound, body: Bytes("etcdserver: requested lease not found".utf8)))
     #expect(try running.keepAlive(granted.id).ttl == 0)
     running.node.stop()
     #expect(running.sink.duplicateCount == 0)
@@ -126,7 +126,7 @@ extension RunningNode {
       try meter.step {
         _ = try running.grant(3, id: 6)
         _ = try running.grant(4, id: 5)
-        #expect(try running.put([1], lease: 5).status == 0 && running.put([2], lease: 6).status == 0)
+        #expect(try running.put([1], lease: 5).status == .ok && running.put([2], lease: 6).status == .ok)
       }
       _ = try eventually {
         try meter.step {
@@ -189,14 +189,14 @@ extension RunningNode {
       for step in 0..<60 {
         let id = Int64.random(in: 1...6, using: &generator)
         if wanted[id] == nil {
-          #expect(try running.grant(1_000, id: id).status == 0)
+          #expect(try running.grant(1_000, id: id).status == .ok)
           wanted[id] = []
         } else if Int.random(in: 0..<6, using: &generator) == 0 {
-          #expect(try running.revoke(id).status == 0)
+          #expect(try running.revoke(id).status == .ok)
           wanted[id] = nil
         } else {
           let key: Bytes = [UInt8(step % 20)]
-          #expect(try running.put(key, lease: id).status == 0)
+          #expect(try running.put(key, lease: id).status == .ok)
           for other in Array(wanted.keys) { wanted[other]?.remove(key) }
           wanted[id]?.insert(key)
         }
@@ -291,7 +291,7 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     // Leases with the default minimum could expire before they are renewed.
     let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }
-    let tooLarge = NodeAnswer(status: 11, body: Bytes("etcdserver: too large lease TTL".utf8))
+    let tooLarge = NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: too large lease TTL".utf8))
     for ttl in [Int64.max, 18_446_744_073, 9_000_000_001] { #expect(try running.grant(ttl) == tooLarge) }
     for (id, ttl, granted) in [(Int64.max, Int64(9_000_000_000), Int64(9_000_000_000)), (.min, .min, 50), (-1, 0, 50)] {
       let answer = try running.read(running.grant(ttl, id: id))

@@ -14,7 +14,7 @@ import Testing
     let socket = try PlainSocket(server.port)
     try socket.send(preface)
     let (header, body) = try socket.frame()
-    #expect(header.method == .hello && header.stream == 0 && header.isResponse && header.status == 0)
+    #expect(header.method == .hello && header.stream == 0 && header.isResponse && header.code == .ok)
     let hello = try body.withUnsafeBytes { try Hello($0) }
     #expect(hello.version == 1 && hello.maxBodyBytes >= 1_572_864)
     return socket
@@ -34,10 +34,10 @@ import Testing
       _ = try socket.frame()
       // Responses may arrive in any order, because the put waits for the disk.
       let answers = [try socket.frame(), try socket.frame()].sorted { $0.header.stream < $1.header.stream }
-      #expect(answers.map(\.header.stream) == [1, 2] && answers.allSatisfy { $0.header.status == 0 }, "cut at \(cut)")
+      #expect(answers.map(\.header.stream) == [1, 2] && answers.allSatisfy { $0.header.code == .ok }, "cut at \(cut)")
       try socket.send(frame(.range, rangeBody("key"), stream: 3))
       let (header, body) = try socket.frame()
-      #expect(header.status == 0 && header.stream == 3)
+      #expect(header.code == .ok && header.stream == 3)
       let response = try body.withUnsafeBytes { try RangeResponse($0) }
       #expect(response.kvs.map(\.value) == [[1, 2, 3]] && response.kvs.first?.version == Int64(cut) + 1)
     }
@@ -52,7 +52,7 @@ import Testing
     for round in 1...200 {
       let value = Array("\(round)".utf8)
       try writer.send(frame(.put, putBody("k", value), stream: UInt32(round)))
-      #expect(try writer.frame().header.status == 0)
+      #expect(try writer.frame().header.code == .ok)
       for reader in readers { try reader.send(frame(.range, rangeBody("k"), stream: UInt32(round))) }
       for reader in readers {
         let (_, body) = try reader.frame()
@@ -72,7 +72,7 @@ import Testing
       // Some values exceed the limit of buffered response bytes.
       let value = [UInt8](repeating: UInt8(i), count: i % 8 == 7 ? 400_000 : i * 9)
       try socket.send(frame(.put, putBody("key\(i)", value), stream: 1))
-      #expect(try socket.frame().header.status == 0)
+      #expect(try socket.frame().header.code == .ok)
     }
     for _ in 0..<10 {
       let requests = (0..<Int.random(in: 1...60, using: &generator)).map { i in
@@ -108,11 +108,11 @@ import Testing
     let busy = try greeted(server)
     let large = [UInt8](repeating: 1, count: 300_000)
     try busy.send(frame(.put, putBody("large", large), stream: 1))
-    #expect(try busy.frame().header.status == 0)
+    #expect(try busy.frame().header.code == .ok)
     let sockets = try (0..<40).map { _ in try greeted(server) }
     for i in 0..<40 {
       try busy.send(frame(.put, putBody("key\(i)", [UInt8](repeating: UInt8(i), count: i * 9)), stream: 1))
-      #expect(try busy.frame().header.status == 0)
+      #expect(try busy.frame().header.code == .ok)
     }
     for _ in 0..<30 {
       let requests = sockets.indices.map { i in
@@ -150,10 +150,10 @@ import Testing
     try socket.send(gets + frame(.range, rangeBody("none"), stream: 0))
     for stream in 1...3 {
       let header = try socket.frame().header
-      #expect(header.stream == UInt32(stream) && header.status == 0)
+      #expect(header.stream == UInt32(stream) && header.code == .ok)
     }
     let refusal = try socket.frame().header
-    #expect(refusal.stream == 0 && refusal.status == StatusCode.invalidArgument.rawValue)
+    #expect(refusal.stream == 0 && refusal.code == .invalidArgument)
   }
 
   @Test(arguments: kinds) func anInvalidRequestFailsOnlyItsOwnStream(_ kind: ReactorKind) throws {
@@ -175,10 +175,10 @@ import Testing
     for (i, (bytes, code, message)) in cases.enumerated() {
       try socket.send(bytes)
       let (header, body) = try socket.frame()
-      #expect(header.stream == UInt32(i) + 1 && header.status == code.rawValue && text(body).contains(message))
+      #expect(header.stream == UInt32(i) + 1 && header.code == code && text(body).contains(message))
     }
     try socket.send(frame(.health, [], stream: 100))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
   }
 
   @Test(arguments: kinds) func malformedFramesEndTheirConnectionOnly(_ kind: ReactorKind) throws {
@@ -201,7 +201,7 @@ import Testing
       try socket.send(frame(.health, [], stream: 9) + bytes)
       #expect(try socket.frame().header.stream == 9)
       let (header, body) = try socket.frame()
-      #expect(header.stream == 0 && header.status == code.rawValue && text(body).contains(message))
+      #expect(header.stream == 0 && header.code == code && text(body).contains(message))
       #expect(try socket.isAtEnd())
     }
     let truncated = try greeted(server)
@@ -210,7 +210,7 @@ import Testing
     #expect(text(try truncated.frame().body).contains("ended within a frame"))
     #expect(try truncated.isAtEnd())
     try bystander.send(frame(.health, [], stream: 1))
-    #expect(try bystander.frame().header.status == 0)
+    #expect(try bystander.frame().header.code == .ok)
   }
 
   @Test(arguments: kinds) func otherProtocolsAndVersionsAreRejected(_ kind: ReactorKind) throws {
@@ -222,7 +222,7 @@ import Testing
       let socket = try PlainSocket(server.port)
       try socket.send(bytes)
       let (header, body) = try socket.frame()
-      #expect(header.stream == 0 && header.status != 0 && text(body).contains(message))
+      #expect(header.stream == 0 && header.code != .ok && text(body).contains(message))
       #expect(try socket.isAtEnd())
     }
   }
@@ -250,7 +250,7 @@ import Testing
     try socket.send(frame(.status, [], stream: 1))
     let (header, body) = try socket.frame()
     let status = try body.withUnsafeBytes { try StatusResponse($0) }
-    #expect(header.status == 0 && status.version == Version.compatible && status.leader == status.header.memberID)
+    #expect(header.code == .ok && status.version == Version.compatible && status.leader == status.header.memberID)
   }
 
   /// After a stop during writes, every response is complete and every acknowledged write survives a restart.
@@ -260,7 +260,7 @@ import Testing
     var requests: [UInt8] = []
     for i in 1...500 { requests += frame(.put, putBody("key \(i)", [1]), stream: UInt32(i)) }
     try socket.send(requests)
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
     let stopping = Thread { server.stop() }
     stopping.start()
     var rest = try socket.receiveToEnd()[...]
@@ -268,7 +268,7 @@ import Testing
     while rest.count >= FrameHeader.byteCount {
       let header = Array(rest.prefix(FrameHeader.byteCount)).withUnsafeBytes { FrameHeader(loading: $0.baseAddress!) }
       rest = rest.dropFirst(FrameHeader.byteCount + Int(header.length))
-      if header.status == 0 { answered += 1 }
+      if header.code == .ok { answered += 1 }
     }
     #expect(rest.isEmpty)
     server.stop()

@@ -159,8 +159,8 @@ import Testing
         let address = try running.propose(put: key, Bytes(repeating: 2, count: 3000))
         let answer = try #require(running.sink.wait(for: address))
         switch answer.status {
-        case 0: taken.append(key)
-        case StatusError.noSpace.code.rawValue:
+        case .ok: taken.append(key)
+        case .resourceExhausted:
           #expect(answer.text == StatusError.noSpace.message)
           refused += 1
         default:
@@ -206,7 +206,7 @@ import Testing
         }
       }
     }
-    #expect(taken.allSatisfy { running.sink.wait(for: $0)?.status == 0 })
+    #expect(taken.allSatisfy { running.sink.wait(for: $0)?.status == .ok })
   }
 
   @Test func aFailingDiskStopsTheNodeOnce() throws {
@@ -224,7 +224,7 @@ import Testing
     let address = try running.propose(put: [100], [1])
     let reasons = running.failures.wait()
     #expect(reasons.count == 1 && reasons[0].contains("write-ahead log"), "\(reasons)")
-    #expect(running.sink.wait(for: address, seconds: 0.2)?.status != 0, "acknowledged without being durable")
+    #expect(running.sink.wait(for: address, seconds: 0.2)?.status != .ok, "acknowledged without being durable")
     do {
       _ = try running.propose(put: [101], [1])
       Issue.record("taken after the failure")
@@ -276,7 +276,7 @@ import Testing
     let committed = running.node.status.committed.load(ordering: .relaxed)
     #expect(committed == UInt64(2 + open.count))
     disk.set(.working)
-    for address in open { #expect(running.sink.wait(for: address)?.status == 0) }
+    for address in open { #expect(running.sink.wait(for: address)?.status == .ok) }
     let isStillStalled = running.node.status.isApplyStalled.load(ordering: .relaxed)
     #expect(!isStillStalled)
     _ = try running.put(Bytes("last".utf8), [3])
@@ -306,9 +306,9 @@ import Testing
           break
         }
       }
-      let timedOut = NodeAnswer(status: 14, body: Bytes("etcdserver: request timed out".utf8))
+      let timedOut = NodeAnswer(status: .unavailable, body: Bytes("etcdserver: request timed out".utf8))
       let answers = open.map { running.sink.wait(for: $0) }
-      #expect(answers.last == timedOut && answers.allSatisfy { $0 == timedOut || $0?.status == 0 })
+      #expect(answers.last == timedOut && answers.allSatisfy { $0 == timedOut || $0?.status == .ok })
       disk.set(.working)
       let deadline = Date().addingTimeInterval(20)
       while try running.everything().count < open.count + 1, Date() < deadline { usleep(2_000) }
@@ -338,7 +338,7 @@ import Testing
     while !running.node.status.isApplyStalled.load(ordering: .relaxed), Date() < deadline { usleep(2_000) }
     running.node.stop()
     let last = try #require(open.last)
-    #expect(running.sink.wait(for: last, seconds: 0)?.status == 14)
+    #expect(running.sink.wait(for: last, seconds: 0)?.status == .unavailable)
     #expect(running.sink.count == open.count && running.sink.duplicateCount == 0)
   }
 
@@ -389,7 +389,7 @@ import Testing
     for i in 0..<400 {
       let key = Bytes("k\(i)".utf8)
       guard let address = try? first.propose(put: key, Bytes(repeating: 2, count: 60_000)) else { break }
-      if first.sink.wait(for: address, seconds: 0.5)?.status == 0 { answered += 1 } else { waiting += 1 }
+      if first.sink.wait(for: address, seconds: 0.5)?.status == .ok { answered += 1 } else { waiting += 1 }
     }
     #expect(answered > 1 && waiting > 0)
     first.node.stop()

@@ -15,7 +15,7 @@ import Testing
 typealias Bytes = [UInt8]
 
 struct NodeAnswer: Sendable, Equatable {
-  var status: UInt32
+  var status: StatusCode
   var body: Bytes
   var text: String { String(decoding: body, as: UTF8.self) }
 }
@@ -32,7 +32,7 @@ final class AnswerBox: ReplySink, @unchecked Sendable {
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16) { streams.deliver(delivery) }
 
   func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
-    let answer = NodeAnswer(status: status, body: Bytes(body))
+    let answer = NodeAnswer(status: StatusCode(wire: status), body: Bytes(body))
     monitor.locked {
       if answers.updateValue(answer, forKey: address.stream) != nil { duplicates += 1 }
       monitor.signal()
@@ -146,7 +146,7 @@ final class RunningNode {
 
   func put(_ key: Bytes, _ value: Bytes, prevKV: Bool = false) throws -> PutResponse {
     let answer = try #require(sink.wait(for: try propose(put: key, value, prevKV: prevKV)))
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try PutResponse($0) }
   }
 
@@ -163,7 +163,7 @@ final class RunningNode {
     }
     try RunningNode.call(body) { (body) throws(StatusError) in try node.server.deleteRange(body, reply: address) }
     let answer = try #require(sink.wait(for: address))
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try DeleteRangeResponse($0) }
   }
 

@@ -62,7 +62,7 @@ import Testing
           }
           if open.count >= 200 || i == each - 1 {
             for address in open {
-              guard let answer = shared.sink.wait(for: address), answer.status == 0,
+              guard let answer = shared.sink.wait(for: address), answer.status == .ok,
                 let response = try? answer.body.withUnsafeBytes({ try PutResponse($0) })
               else {
                 Issue.record("no answer")
@@ -114,7 +114,7 @@ import Testing
         next += 1
         if i == moment - 1 {
           // Every write acknowledged by this moment must survive.
-          for (number, address) in open where running.sink.wait(for: address, seconds: 0)?.status == 0 {
+          for (number, address) in open where running.sink.wait(for: address, seconds: 0)?.status == .ok {
             acknowledged = max(acknowledged, number + 1)
           }
           try copyRunning(path, to: copy)

@@ -40,13 +40,13 @@ private final class Caller {
   func answer(_ stream: UInt32) throws -> NodeAnswer {
     let (header, body) = try socket.frame()
     #expect(header.stream == stream)
-    return NodeAnswer(status: header.status, body: body)
+    return NodeAnswer(status: header.code, body: body)
   }
 
   func call(_ method: Method, _ body: Bytes) throws -> NodeAnswer { try answer(send(method, body)) }
 
   func read<M>(_ answer: NodeAnswer, _ type: (UnsafeRawBufferPointer) throws -> M) throws -> M {
-    try #require(answer.status == 0, "\(answer.status): \(answer.text)")
+    try #require(answer.status == .ok, "\(answer.status): \(answer.text)")
     return try answer.body.withUnsafeBytes(type)
   }
 
@@ -54,7 +54,7 @@ private final class Caller {
     try read(call(.leaseGrant, LeaseGrantRequest(ttl: ttl, id: id).encoded())) { try LeaseResponse($0) }.id
   }
 
-  func revoke(_ id: Int64) throws { #expect(try call(.leaseRevoke, LeaseRequest(id).encoded()).status == 0) }
+  func revoke(_ id: Int64) throws { #expect(try call(.leaseRevoke, LeaseRequest(id).encoded()).status == .ok) }
 
   func keys(_ prefix: String) throws -> [KeyValue] {
     let body = RangeRequest(.prefix(Bytes(prefix.utf8))).encoded()
@@ -90,7 +90,7 @@ private func campaignBody(_ name: String, _ lease: Int64, _ value: String) -> By
 private func hex(_ name: String, _ lease: Int64) -> Bytes { Bytes("\(name)/\(String(lease, radix: 16))".utf8) }
 
 private func unknown(_ text: String) -> NodeAnswer {
-  NodeAnswer(status: StatusCode.unknown.rawValue, body: Bytes(text.utf8))
+  NodeAnswer(status: .unknown, body: Bytes(text.utf8))
 }
 
 @Suite struct RecipeTests {
@@ -164,11 +164,11 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(
       try caller.call(.proclaim, LeaderKeyRequest(leader, value: [1]).encoded()) == unknown("election: not leader"))
     // Resigning a leadership that no longer exists succeeds and changes nothing.
-    #expect(try caller.call(.resign, LeaderKeyRequest(leader).encoded()).status == 0)
+    #expect(try caller.call(.resign, LeaderKeyRequest(leader).encoded()).status == .ok)
     #expect(try caller.keys("e/").map(\.value) == [Bytes("v".utf8)])
     for method in [Caller.Method.lock, .unlock, .campaign, .proclaim, .resign, .leader, .memberList, .memberAdd] {
       let answer = try caller.call(method, [0x0a, 0x7f])
-      #expect(answer.status == StatusCode.invalidArgument.rawValue && answer.text.contains("malformed"))
+      #expect(answer.status == .invalidArgument && answer.text.contains("malformed"))
     }
     server.stop()
   }
@@ -196,13 +196,13 @@ private func unknown(_ text: String) -> NodeAnswer {
     // With lease 0, the value is published under a new lease, as in etcd.
     var anonymous = first.leader
     anonymous.lease = 0
-    #expect(try caller.call(.proclaim, LeaderKeyRequest(anonymous, value: Bytes("v4".utf8)).encoded()).status == 0)
+    #expect(try caller.call(.proclaim, LeaderKeyRequest(anonymous, value: Bytes("v4".utf8)).encoded()).status == .ok)
     #expect(try caller.keys("e/").first.map { $0.lease != leases[0] && $0.lease != 0 } == true)
     let gone = try caller.call(.resign, LeaderKeyRequest(first.leader).encoded())
     #expect(try caller.read(gone) { try HeaderResponse($0) }.header?.revision == 7)
     let second = try candidate.read(candidate.answer(waiting)) { try CampaignResponse($0) }
     #expect(second.leader.key == hex("e", leases[1]) && second.header.revision == 4 && second.leader.revision == 4)
-    #expect(try candidate.call(.resign, LeaderKeyRequest(second.leader).encoded()).status == 0)
+    #expect(try candidate.call(.resign, LeaderKeyRequest(second.leader).encoded()).status == .ok)
     _ = try caller.campaign("e", leases[0], "again")
     while seen.last?.kv.value != Bytes("again".utf8) {
       seen.append(try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) })
@@ -213,7 +213,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     // Ending the stream removes the observer.
     try watcher.socket.send(frame(Caller.Method.observe.rawValue, [], stream: observing, flags: FrameFlags.endOfStream))
     let (header, _) = try watcher.socket.frame()
-    #expect(header.flags == FrameFlags.response | FrameFlags.endOfStream && header.status == 0)
+    #expect(header.flags == FrameFlags.response | FrameFlags.endOfStream && header.code == .ok)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     server.stop()
   }
@@ -236,7 +236,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let stream = try wait(patient, try patient.grant())
     try patient.cancel(stream)
     let cancelled = try patient.answer(stream)
-    #expect(cancelled.status == StatusCode.cancelled.rawValue && cancelled.text == "context canceled")
+    #expect(cancelled.status == .cancelled && cancelled.text == "context canceled")
     #expect(try isAlone())
     // Cancelling an unknown call is harmless, and the connection stays open.
     try patient.cancel(99)
@@ -255,7 +255,7 @@ private func unknown(_ text: String) -> NodeAnswer {
 
     // The owner is not a waiter, so cancelling its repeated request keeps its key.
     let again = try owner.send(.lock, lockBody("n", lease))
-    #expect(try owner.answer(again).status == 0)
+    #expect(try owner.answer(again).status == .ok)
     try owner.cancel(again)
     #expect(try owner.keys("n/").count == 1)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
@@ -274,7 +274,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     // The second call is queued once its two watches exist in addition to the first call's.
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 4 })
     try first.cancel(one)
-    #expect(try first.answer(one).status == StatusCode.cancelled.rawValue)
+    #expect(try first.answer(one).status == .cancelled)
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)
     #expect(try second.read(second.answer(two)) { try LockResponse($0) }.key == hex("n", shared))
@@ -308,7 +308,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try second.answer(waiting) == unknown("mutex: session is expired"))
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)
-    #expect(try third.answer(behind).status == 0)
+    #expect(try third.answer(behind).status == .ok)
     // The same for a candidate whose lease is revoked.
     let leader = try owner.campaign("e", lease, "v")
     let brief = try owner.grant()
@@ -335,7 +335,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     }
     for at in queue.indices.filter({ _ in Int.random(in: 0..<3, using: &generator) == 0 }).reversed() {
       try queue[at].caller.cancel(queue[at].stream)
-      #expect(try queue[at].caller.answer(queue[at].stream).status == StatusCode.cancelled.rawValue)
+      #expect(try queue[at].caller.answer(queue[at].stream).status == .cancelled)
       queue.remove(at: at)
     }
     #expect(try eventually { try owner.keys("n/").count == queue.count + 1 })
@@ -363,7 +363,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let value = Bytes(repeating: 7, count: 100_000)
     for at in 0..<400 {
       let body = LeaderKeyRequest(leader, value: Bytes("\(at)/".utf8) + value).encoded()
-      #expect(try caller.call(.proclaim, body).status == 0)
+      #expect(try caller.call(.proclaim, body).status == .ok)
     }
     let sent = server.group.counters(0).read(.sentBytes) + server.group.counters(1).read(.sentBytes)
     #expect(sent < 20 << 20, "the slow observer was sent too much: \(sent)")
@@ -380,7 +380,7 @@ private func unknown(_ text: String) -> NodeAnswer {
   @Test func anElectionWithTooManyCandidatesIsRejected() throws {
     let server = try RunningServer(.auto) { $0.reads.inlineRecords = 50 }
     let caller = try Caller(server)
-    for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == 0) }
+    for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == .ok) }
     let refused = try caller.answer(caller.send(.observe, nameBody("e")))
     #expect(refused == unknown("needletail: the lock or election has too many candidates"))
     // Other locks still work.
@@ -432,7 +432,7 @@ private func unknown(_ text: String) -> NodeAnswer {
       return try caller.call(method, request.encoded())
     }
     func refused(_ code: StatusCode, _ text: String) -> NodeAnswer {
-      NodeAnswer(status: code.rawValue, body: Bytes(text.utf8))
+      NodeAnswer(status: code, body: Bytes(text.utf8))
     }
     let stranger = refused(.notFound, "etcdserver: member not found")
     for method in [Caller.Method.memberRemove, .memberUpdate, .memberPromote] {
@@ -460,7 +460,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(moved.members.map(\.peerURLs) == [["http://127.0.0.1:9"]])
     let same = try caller.read(ask(.memberUpdate, me.id, me.peerURLs)) { try MemberResponse($0) }
     #expect(same.members == [me])
-    #expect(try ask(.moveLeader, me.id) == NodeAnswer(status: 0, body: []))
+    #expect(try ask(.moveLeader, me.id) == NodeAnswer(status: .ok, body: []))
     for id: UInt64 in [0, 5] {
       #expect(try ask(.moveLeader, id) == refused(.failedPrecondition, "etcdserver: bad leader transferee"))
     }
@@ -472,20 +472,20 @@ private func unknown(_ text: String) -> NodeAnswer {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     for at in 0..<300 {
-      #expect(try caller.call(.put, putBody("k\(at)", Bytes(repeating: 1, count: 100_000))).status == 0)
+      #expect(try caller.call(.put, putBody("k\(at)", Bytes(repeating: 1, count: 100_000))).status == .ok)
     }
-    #expect(try caller.call(.defragment, []) == NodeAnswer(status: 0, body: []))
+    #expect(try caller.call(.defragment, []) == NodeAnswer(status: .ok, body: []))
     let full = server.node.database.statistics.fileBytes
     let deletion = DeleteRangeRequest(.prefix(Bytes("k".utf8))).encoded()
     let deleted = try caller.read(caller.call(.deleteRange, deletion)) { try DeleteRangeResponse($0) }
     #expect(deleted.deleted == 300)
-    #expect(try caller.call(.put, putBody("x", [1])).status == 0)
+    #expect(try caller.call(.put, putBody("x", [1])).status == .ok)
     let compaction = CompactionRequest(deleted.header.revision, true).encoded()
-    #expect(try caller.call(.compact, compaction).status == 0)
+    #expect(try caller.call(.compact, compaction).status == .ok)
     let other = try Caller(server)
     let asked = try caller.send(.defragment, [])
-    for _ in 0..<50 { #expect(try other.call(.put, putBody("y", [2])).status == 0) }
-    #expect(try caller.answer(asked) == NodeAnswer(status: 0, body: []))
+    for _ in 0..<50 { #expect(try other.call(.put, putBody("y", [2])).status == .ok) }
+    #expect(try caller.answer(asked) == NodeAnswer(status: .ok, body: []))
     #expect(server.node.database.statistics.fileBytes < full / 2)
     #expect(try caller.keys("").map(\.key) == [Bytes("x".utf8), Bytes("y".utf8)])
     server.stop()

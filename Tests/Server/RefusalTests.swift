@@ -48,9 +48,9 @@ import Testing
     let client = try GRPCSocket(server)
     for i in 0..<30 {
       let put = putBody("b\(100 + i)", [UInt8](repeating: UInt8(i), count: 100_000))
-      #expect(try client.call(GRPCPath.put, put).status == 0)
+      #expect(try client.call(GRPCPath.put, put).status == .ok)
     }
-    #expect(try client.call(GRPCPath.put, putBody("a", [1])).status == 0)
+    #expect(try client.call(GRPCPath.put, putBody("a", [1])).status == .ok)
   }
 
   /// The next response frame, or nil if the connection ends, even within a frame.
@@ -69,16 +69,16 @@ import Testing
         NativeCalls.range("a", 1) + NativeCalls.call(.range, rangeAll(), 2)
           + NativeCalls.range("a", 3))
       let answers = try (0..<3).map { _ in try socket.frame() }
-      #expect(answers.map(\.header.status) == [0, Self.refusal.code.rawValue, 0])
+      #expect(answers.map(\.header.code) == [.ok, Self.refusal.code, .ok])
       #expect(answers.map(\.header.stream) == [1, 2, 3] && answers[0].body == answers[2].body)
       #expect(String(decoding: answers[1].body, as: UTF8.self) == Self.refusal.message)
       // The deletion takes effect, but its response is too large.
       try socket.send(NativeCalls.call(.deleteRange, deleteAll(), 4))
       let late = try socket.frame()
-      #expect(late.header.status == Self.refusal.code.rawValue && late.header.stream == 4)
+      #expect(late.header.code == Self.refusal.code && late.header.stream == 4)
     }
     try socket.send(NativeCalls.call(.range, rangeAll(), 5))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
   }
 
   @Test(arguments: kinds) func outOfMemoryFailsOnlyTheLargeGRPCResponse(_ kind: ReactorKind) throws {
@@ -88,10 +88,10 @@ import Testing
     // Uses a window that fits the whole response, and a tiny one.
     for window in [UInt32(8 << 20), 1] {
       let client = try GRPCSocket(server, window: window)
-      #expect(try client.call(GRPCPath.put, []).status == 3)
+      #expect(try client.call(GRPCPath.put, []).status == .invalidArgument)
       try refusing(beyond: 1 << 20) {
         let refused = try client.call(GRPCPath.range, rangeAll())
-        #expect(refused.status == 8 && refused.text == Self.refusal.message && refused.messages.isEmpty)
+        #expect(refused.status == .resourceExhausted && refused.text == Self.refusal.message && refused.messages.isEmpty)
         if window > 1 { #expect(try client.call(GRPCPath.range, rangeBody("a")).messages.count == 1) }
       }
       let id = try client.open(GRPCPath.range, rangeAll())
@@ -101,9 +101,9 @@ import Testing
     let client = try GRPCSocket(server)
     try refusing(beyond: 1 << 20) {
       let late = try client.call("/etcdserverpb.KV/DeleteRange", deleteAll())
-      #expect(late.status == 8 && late.text == Self.refusal.message)
+      #expect(late.status == .resourceExhausted && late.text == Self.refusal.message)
     }
-    #expect(try client.call(GRPCPath.range, rangeBody("a")).status == 0)
+    #expect(try client.call(GRPCPath.range, rangeBody("a")).status == .ok)
   }
 
   @Test(arguments: kinds) func outOfMemoryEndsAChunkedResponseAndReleasesItsReader(_ kind: ReactorKind) throws {
@@ -116,10 +116,10 @@ import Testing
     _ = frame(socket)
     try refusing(beyond: 128 << 10) {
       // Between messages the server can send an error. Within a message it can only reset the stream.
-      #expect(try client.call(GRPCPath.rangeStream, rangeAll()).status == 8)
-      #expect(try client.answer(client.open(GRPCPath.range, rangeAll())).resetCode == 2)
+      #expect(try client.call(GRPCPath.rangeStream, rangeAll()).status == .resourceExhausted)
+      #expect(try client.answer(client.open(GRPCPath.range, rangeAll())).resetCode == .internalError)
       try socket.send(NativeCalls.call(.rangeStream, rangeAll(), 1))
-      #expect(try socket.frame().header.status == Self.refusal.code.rawValue)
+      #expect(try socket.frame().header.code == Self.refusal.code)
       // The frame header was already sent, so the server can only close the connection within the frame.
       try socket.send(NativeCalls.call(.range, rangeAll(), 2))
       let rest = try socket.receiveToEnd()
@@ -136,8 +136,8 @@ import Testing
     let put = putBody("large", [UInt8](repeating: 3, count: 500_000))
     try refusing(beyond: 64 << 10) {
       let client = try GRPCSocket(server)
-      #expect(try client.call(GRPCPath.put, put).status == 8)
-      #expect(try client.call(GRPCPath.range, rangeBody("a")).status == 0)
+      #expect(try client.call(GRPCPath.put, put).status == .resourceExhausted)
+      #expect(try client.call(GRPCPath.range, rangeBody("a")).status == .ok)
       // The connection cannot continue after an incomplete frame.
       let socket = try PlainSocket(server.port)
       try socket.send(preface)
@@ -150,8 +150,8 @@ import Testing
       #expect(try ask(server, "kv/range", #"{"key":"YQ=="}"#).contains("200 OK"))
     }
     let read = try GRPCSocket(server).call(GRPCPath.range, rangeBody("large"))
-    #expect(read.status == 0 && read.messages[0].count < 100)
-    #expect(try GRPCSocket(server).call(GRPCPath.put, put).status == 0)
+    #expect(read.status == .ok && read.messages[0].count < 100)
+    #expect(try GRPCSocket(server).call(GRPCPath.put, put).status == .ok)
   }
 
   private func ask(_ server: RunningServer, _ path: String, _ body: String) throws -> String {
@@ -177,7 +177,7 @@ import Testing
       let value = [UInt8](repeating: 1, count: 100_000)
       let body = putBody("w", value)
       let stored = try GRPCSocket(server).call(GRPCPath.put, body)
-      #expect(stored.status == 0)
+      #expect(stored.status == .ok)
       #expect(try client.messages(id, 2).count == 2)
       #expect(frame(socket)?.body.count ?? 0 > value.count)
     }
@@ -191,11 +191,11 @@ import Testing
     while writer.pongs == 0, try writer.step() != nil {}
     try refusing(beyond: 128 << 10) {
       try writer.socket.send(writer.data(stream, Array(message.suffix(1)), isEnd: true))
-      #expect(try writer.answer(stream).status == 0)
-      #expect(try client.answer(id).status == 8)
+      #expect(try writer.answer(stream).status == .ok)
+      #expect(try client.answer(id).status == .resourceExhausted)
       #expect(frame(socket) == nil)
     }
-    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("w")).status == 0)
+    #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("w")).status == .ok)
   }
 }
 

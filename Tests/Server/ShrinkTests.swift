@@ -16,7 +16,7 @@ extension RunningNode {
 }
 
 @Suite struct ShrinkTests {
-  private static let done = NodeAnswer(status: 0, body: [])
+  private static let done = NodeAnswer(status: .ok, body: [])
 
   /// A store whose file is full of data that was just deleted.
   private func deleted(
@@ -36,7 +36,7 @@ extension RunningNode {
     let (running, revision) = try deleted(directory.path, count: 4_000, bytes: 3_000) { $0.apply.removalRows = 16 }
     let full = running.fileBytes
     #expect(full > 12 << 20)
-    #expect(try running.compact(revision).status == 0)
+    #expect(try running.compact(revision).status == .ok)
     #expect(try running.sink.wait(for: running.defragment()) == Self.done)
     #expect(running.fileBytes <= 4 << 20 && running.node.database.sizes.liveBytes < 1 << 20)
     running.node.stop()
@@ -47,11 +47,11 @@ extension RunningNode {
     let (running, revision) = try deleted(directory.path) { $0.shrink.readers_ms = 3_600_000 }
     let reader = try running.node.server.makeReader()
     _ = reader.pin()
-    #expect(try running.compact(revision, physical: true).status == 0)
+    #expect(try running.compact(revision, physical: true).status == .ok)
     let asked = try running.defragment()
     #expect(running.sink.wait(for: asked, seconds: 0.2) == nil)
     // Writes and checkpoints are not blocked.
-    #expect(try running.tryPut([1], [1]).status == 0 && running.compact(revision + 1, physical: true).status == 0)
+    #expect(try running.tryPut([1], [1]).status == .ok && running.compact(revision + 1, physical: true).status == .ok)
     reader.unpin()
     reader.free()
     #expect(running.sink.wait(for: asked) == Self.done)
@@ -65,10 +65,10 @@ extension RunningNode {
     let (running, revision) = try deleted(directory.path) { $0.shrink.readers_ms = 20 }
     let reader = try running.node.server.makeReader()
     _ = reader.pin()
-    #expect(try running.compact(revision, physical: true).status == 0)
+    #expect(try running.compact(revision, physical: true).status == .ok)
     let asked = try running.defragment()
     let answer = try #require(running.sink.wait(for: asked))
-    #expect(answer.status == StatusCode.failedPrecondition.rawValue && answer.text.contains("still reading"))
+    #expect(answer.status == .failedPrecondition && answer.text.contains("still reading"))
     reader.unpin()
     reader.free()
     #expect(try running.sink.wait(for: running.defragment()) == Self.done)

@@ -168,11 +168,11 @@ import Testing
     var refused = 0
     for _ in 2..<200 {
       let (header, body) = try socket.frame()
-      if header.status != 0 { refused += 1 } else { #expect(body.count >= 256 << 10) }
+      if header.code != .ok { refused += 1 } else { #expect(body.count >= 256 << 10) }
     }
     #expect(refused < 198)
     try socket.send(frame(.health, [], stream: 500))
-    #expect(try socket.frame().header.status == 0)
+    #expect(try socket.frame().header.code == .ok)
   }
 
   @Test func restoreRejectsANonEmptyTargetOrAnInvalidSnapshot() throws {

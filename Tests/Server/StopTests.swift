@@ -26,7 +26,7 @@ import Testing
     let stopping = Thread { server.stop(within_ms: 300) }
     stopping.start()
     while try grpc.step() != nil {}
-    #expect(grpc.answers[put]?.status == 14 && grpc.answers[put]?.text == "etcdserver: server stopped")
+    #expect(grpc.answers[put]?.status == .unavailable && grpc.answers[put]?.text == "etcdserver: server stopped")
     var answer: [UInt8] = []
     while let more = try? web.receive(atMost: 4096), !more.isEmpty { answer += more }
     let text = String(decoding: answer, as: UTF8.self)

@@ -85,7 +85,7 @@ import Testing
     for id in Int64(1)...2 { _ = try running.read(running.grant(1_000, id: id)) }
     for key in keys {
       let address = try running.propose(put: key, [1], lease: 1)
-      #expect(running.sink.wait(for: address)?.status == 0)
+      #expect(running.sink.wait(for: address)?.status == .ok)
     }
     running.node.stop()
     let path = directory.path + "/member/db"
@@ -99,8 +99,8 @@ import Testing
     #expect(try Set(running.timeToLive(1, keys: true).keys) == Set(keys))
     // One key moves to another lease. The others are deleted with their lease.
     let address = try running.propose(put: keys[0], [2], lease: 2)
-    #expect(running.sink.wait(for: address)?.status == 0)
-    #expect(try running.revoke(1).status == 0)
+    #expect(running.sink.wait(for: address)?.status == .ok)
+    #expect(try running.revoke(1).status == .ok)
     #expect(try running.everything().keys.sorted { $0.count < $1.count } == [keys[0]])
     #expect(try running.timeToLive(2, keys: true).keys == [keys[0]])
     #expect(running.failures.all.isEmpty)

@@ -35,7 +35,7 @@ import Testing
     let socket = try connect(server)
     try socket.send(open(create("k"), 9))
     var (header, body) = try socket.frame()
-    #expect(header.rawMethod == 6 && header.stream == 9 && header.flags == Self.answer && header.status == 0)
+    #expect(header.rawMethod == 6 && header.stream == 9 && header.flags == Self.answer && header.code == .ok)
     #expect(try response(body).created && response(body).watchID == 0)
     // Adds a watch to the same stream and sends a put on the same connection. The response and the events may arrive in
     // any order.
@@ -53,7 +53,7 @@ import Testing
     #expect(seen == [0, 1])
     try socket.send(frame(6, [], stream: 9, flags: FrameFlags.endOfStream))
     (header, body) = try socket.frame()
-    #expect(header.stream == 9 && header.flags == Self.last && header.status == 0 && body.isEmpty)
+    #expect(header.stream == 9 && header.flags == Self.last && header.code == .ok && body.isEmpty)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     // The stream ID may be reused.
     try socket.send(open(create("k", start: 1), 9))
@@ -70,7 +70,7 @@ import Testing
     // The server discards the rest of the stream after the malformed message.
     try socket.send(open([0x0a, 0x7f], 1) + open(create("k"), 1) + open(create("k"), 1))
     let (header, body) = try socket.frame()
-    #expect(header.stream == 1 && header.flags == Self.last && header.status == StatusCode.invalidArgument.rawValue)
+    #expect(header.stream == 1 && header.flags == Self.last && header.code == .invalidArgument)
     #expect(String(decoding: body, as: UTF8.self).contains("malformed WatchRequest"))
     try put(socket, "k", [1], stream: 3)
     var streams: [UInt32] = []
@@ -78,11 +78,11 @@ import Testing
     #expect(Set(streams) == [2, 3])
     try socket.send(frame(6, [], stream: 1, flags: FrameFlags.endOfStream) + open(create("k"), 1))
     let again = try socket.frame()
-    #expect(again.header.stream == 1 && again.header.status == 0)
+    #expect(again.header.stream == 1 && again.header.code == .ok)
     #expect(try response(again.body).created)
     // A frame of another method is invalid on this stream.
     try socket.send(frame(10, [8, 1], stream: 2))
-    #expect(try socket.frame().header.status == StatusCode.invalidArgument.rawValue)
+    #expect(try socket.frame().header.code == .invalidArgument)
     server.stop()
   }
 
@@ -92,7 +92,7 @@ import Testing
     let grants: [Int64] = [11, 12]
     for id in grants {
       try socket.send(frame(8, LeaseGrantRequest(ttl: 100, id: id).encoded(), stream: UInt32(id)))
-      #expect(try socket.frame().header.status == 0)
+      #expect(try socket.frame().header.code == .ok)
     }
     var pings: Bytes = []
     let ids = (0..<300).map { [Int64(11), 12, 13][$0 % 3] }
@@ -133,7 +133,7 @@ import Testing
     let count = 1500
     for i in 0..<count {
       try put(writer, "key\(i % 7)", value, stream: UInt32(i + 1))
-      #expect(try writer.frame().header.status == 0)
+      #expect(try writer.frame().header.code == .ok)
       while quickWatch.events.count < i { quickWatch.take(try response(quick.frame().body)) }
     }
     let figures = server.node.watch.figures

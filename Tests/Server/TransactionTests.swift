@@ -22,16 +22,16 @@ extension RunningNode {
         defer { reader.unpin() }
         return try node.server.txn(body, pin: { reader.pin() }, reply: address, into: &out)
       }
-      if isDirect { return (NodeAnswer(status: 0, body: Bytes(out.bytes)), true) }
+      if isDirect { return (NodeAnswer(status: .ok, body: Bytes(out.bytes)), true) }
     } catch let error as StatusError {
-      return (NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8)), true)
+      return (NodeAnswer(status: error.code, body: Bytes(error.message.utf8)), true)
     }
     return (try #require(sink.wait(for: address)), false)
   }
 
   func txn(_ request: TxnRequest) throws -> TxnResponse {
     let answer = try txn(request.encoded()).answer
-    try #require(answer.status == 0, "\(answer.text)")
+    try #require(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try TxnResponse($0) }
   }
 }
@@ -64,7 +64,7 @@ extension RunningNode {
     // A read-only transaction bypasses the log.
     let reads = TxnRequest(then: [get("a"), .txn(TxnRequest(then: [get("b")]))])
     let (answer, isDirect) = try running.txn(reads.encoded())
-    #expect(isDirect && answer.status == 0)
+    #expect(isDirect && answer.status == .ok)
     #expect(running.node.status.applied.load(ordering: .relaxed) == applied)
     let before = try running.everything()
     #expect(before.count == 3)
@@ -80,28 +80,28 @@ extension RunningNode {
     let running = try RunningNode(directory.path) { $0.txnOperationsMax = 4 }
     defer { running.node.stop() }
     func expect(
-      _ request: TxnRequest, _ code: UInt32, _ text: String, location: SourceLocation = #_sourceLocation
+      _ request: TxnRequest, _ code: StatusCode, _ text: String, location: SourceLocation = #_sourceLocation
     ) throws {
       let answer = try running.txn(request.encoded()).answer
       #expect(answer == NodeAnswer(status: code, body: Bytes(text.utf8)), sourceLocation: location)
     }
     let many = (0..<5).map { put("k\($0)", "") }
-    try expect(TxnRequest(then: many), 3, "etcdserver: too many operations in txn request")
-    try expect(TxnRequest(then: [put("a", "1"), put("a", "2")]), 3, "etcdserver: duplicate key given in txn request")
-    try expect(TxnRequest(if: [Compare(.key([]), .equal, .version(0))]), 3, "etcdserver: key is not provided")
+    try expect(TxnRequest(then: many), .invalidArgument, "etcdserver: too many operations in txn request")
+    try expect(TxnRequest(then: [put("a", "1"), put("a", "2")]), .invalidArgument, "etcdserver: duplicate key given in txn request")
+    try expect(TxnRequest(if: [Compare(.key([]), .equal, .version(0))]), .invalidArgument, "etcdserver: key is not provided")
     var range = RangeRequest(.key([97]))
     range.revision = 9
     try expect(
-      TxnRequest(then: [.range(range)]), 11, "etcdserver: mvcc: required revision is a future revision")
+      TxnRequest(then: [.range(range)]), .outOfRange, "etcdserver: mvcc: required revision is a future revision")
     try expect(
-      TxnRequest(then: [.range(range), put("a", "")]), 11,
+      TxnRequest(then: [.range(range), put("a", "")]), .outOfRange,
       "etcdserver: mvcc: required revision is a future revision")
     var leased = PutRequest(key: [97], value: [])
     leased.lease = 5
-    try expect(TxnRequest(then: [.put(leased)]), 5, "etcdserver: requested lease not found")
+    try expect(TxnRequest(then: [.put(leased)]), .notFound, "etcdserver: requested lease not found")
     leased.lease = 0
     leased.ignoreValue = true
-    try expect(TxnRequest(then: [.put(leased)]), 3, "etcdserver: key not found")
+    try expect(TxnRequest(then: [.put(leased)]), .invalidArgument, "etcdserver: key not found")
     #expect(try running.range([97]).header.revision == 1)
     // An invalid sort option and an empty operation are rejected, even in a branch that would not run.
     let badSort: Bytes = [0x1a, 7, 0x0a, 5, 0x0a, 1, 97, 0x28, 9]
@@ -119,7 +119,7 @@ extension RunningNode {
       guard let width = widths.first else { return TxnRequest() }
       return TxnRequest(then: [TxnOperation](repeating: .txn(nested(Array(widths.dropFirst()))), count: width))
     }
-    #expect(try running.txn(nested([15, 15, 15]).encoded()).answer.status == 0)
+    #expect(try running.txn(nested([15, 15, 15]).encoded()).answer.status == .ok)
     let refused = try running.txn(nested([20, 20, 20]).encoded()).answer
     #expect(refused.text == "etcdserver: too many operations in txn request")
     let conditions = [Compare](repeating: Compare(.key([1]), .equal, .version(0)), count: 420)
@@ -145,13 +145,13 @@ extension RunningNode {
     }
     #expect(try running.txn(reading(20) { $0.limit = 1 }.encoded()).isDirect)
     let (answer, isDirect) = try running.txn(reading(3).encoded())
-    #expect(!isDirect && answer.status == 0)
+    #expect(!isDirect && answer.status == .ok)
     let answers = try answer.body.withUnsafeBytes { try TxnResponse($0) }
     #expect(answers.header.revision == 101 && answers.responses.count == 3)
     guard case .range(let last) = answers.responses[2] else { throw RecoveryError.badEntry(index: 0, why: "no range") }
     #expect(last.count == 100 && last.kvs.count == 100)
     let refusal = StatusError(MVCCError.scanLimitExceeded(limit: 500))
-    #expect(try running.txn(reading(6).encoded()).answer == NodeAnswer(status: 8, body: Bytes(refusal.message.utf8)))
+    #expect(try running.txn(reading(6).encoded()).answer == NodeAnswer(status: .resourceExhausted, body: Bytes(refusal.message.utf8)))
   }
 
   /// The stack depth stays bounded, however deeply a request nests.
@@ -201,7 +201,7 @@ extension RunningNode {
         body[bit / 8] ^= 1 << UInt8(bit % 8)
       }
       let answer = try running.txn(body).answer
-      if answer.status == 0 { answered += 1 } else { refused += 1 }
+      if answer.status == .ok { answered += 1 } else { refused += 1 }
     }
     #expect(answered > 100 && refused > 100)
     #expect(running.failures.all.isEmpty)

@@ -20,15 +20,15 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     adjust(&$0)
   }
   let root = try UserSession(server)
-  for name in ["root", "anna"] { #expect(try root.addUser(name, name).status == 0) }
+  for name in ["root", "anna"] { #expect(try root.addUser(name, name).status == .ok) }
   _ = try root.ask(.roleAdd, AuthNameRequest("m"))
-  #expect(try root.grant("m", .readwrite, "m", "n").status == 0)
+  #expect(try root.grant("m", .readwrite, "m", "n").status == .ok)
   #expect(try root.ask(.authEnable) == refusal(.noRootRole))
   for (user, role) in [("root", "root"), ("anna", "m")] {
-    #expect(try root.ask(.userGrantRole, UserRoleRequest(user: user, role: role)).status == 0)
+    #expect(try root.ask(.userGrantRole, UserRoleRequest(user: user, role: role)).status == .ok)
   }
   #expect(try root.logIn("root", "root") == refusal(.authenticationNotEnabled))
-  #expect(try root.ask(.authEnable).status == 0)
+  #expect(try root.ask(.authEnable).status == .ok)
   _ = try root.become("root", "root")
   return (server, root)
 }
@@ -46,20 +46,20 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
     let token = try anna.become("anna", "anna")
     #expect(token.utf8.count == 24)
-    #expect(try anna.ask(.range, rangeBody("m")).status == 0)
+    #expect(try anna.ask(.range, rangeBody("m")).status == .ok)
     #expect(try anna.ask(.range, rangeBody("l")) == refusal(.permissionDenied))
     // Unrelated changes keep the token valid. A new password or the user's deletion invalidates it.
-    #expect(try root.ask(.roleAdd, AuthNameRequest("other")).status == 0)
-    #expect(try anna.ask(.range, rangeBody("m")).status == 0)
+    #expect(try root.ask(.roleAdd, AuthNameRequest("other")).status == .ok)
+    #expect(try anna.ask(.range, rangeBody("m")).status == .ok)
     var change = UserChangePasswordRequest()
     (change.name, change.password) = ("anna", "new")
-    #expect(try root.ask(.userChangePassword, change).status == 0)
+    #expect(try root.ask(.userChangePassword, change).status == .ok)
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
     _ = try anna.become("anna", "new")
-    #expect(try root.ask(.userDelete, AuthNameRequest("anna")).status == 0)
+    #expect(try root.ask(.userDelete, AuthNameRequest("anna")).status == .ok)
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
     // A new user with the same name does not inherit the token.
-    #expect(try root.addUser("anna", "new").status == 0)
+    #expect(try root.addUser("anna", "new").status == .ok)
     #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
     #expect(try root.ask(.userDelete, AuthNameRequest("root")) == refusal(.invalidAuthManagement))
     #expect(
@@ -69,9 +69,9 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
   @Test func reenablingAuthenticationInvalidatesEarlierTokens() throws {
     let (server, root) = try guardedServer()
     defer { server.stop() }
-    #expect(try root.ask(.authDisable).status == 0)
-    #expect(try UserSession(server).ask(.range, rangeBody("x")).status == 0)
-    #expect(try root.ask(.authEnable).status == 0)
+    #expect(try root.ask(.authDisable).status == .ok)
+    #expect(try UserSession(server).ask(.range, rangeBody("x")).status == .ok)
+    #expect(try root.ask(.authEnable).status == .ok)
     #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
   }
 
@@ -82,7 +82,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
       for _ in 0..<20 {
         try meter.step { () throws in
           usleep(200_000)
-          #expect(try root.ask(.range, rangeBody("x")).status == 0)
+          #expect(try root.ask(.range, rangeBody("x")).status == .ok)
         }
       }
       usleep(3_200_000)
@@ -94,16 +94,16 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let folder = try TemporaryDirectory()
     let first = try RunningServer(.auto, directory: folder.path) { $0.users.bcryptCost = 4 }
     let root = try UserSession(first)
-    #expect(try root.addUser("root", "root").status == 0)
+    #expect(try root.addUser("root", "root").status == .ok)
     _ = try root.ask(.userGrantRole, UserRoleRequest(user: "root", role: "root"))
-    #expect(try root.ask(.authEnable).status == 0)
+    #expect(try root.ask(.authEnable).status == .ok)
     first.stop()
     let second = try RunningServer(.auto, directory: folder.path)
     defer { second.stop() }
     let session = try UserSession(second)
     #expect(try session.ask(.put, putBody("x", [1])) == refusal(.emptyUserName))
     _ = try session.become("root", "root")
-    #expect(try session.ask(.put, putBody("x", [1])).status == 0)
+    #expect(try session.ask(.put, putBody("x", [1])).status == .ok)
   }
 
   /// A watch is cancelled when its permission is revoked, and receives no later event.
@@ -131,10 +131,10 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let refused = try response()
     #expect(refused.created && refused.canceled && refused.watchID == -1)
     #expect(refused.cancelReason == "rpc error: code = PermissionDenied desc = etcdserver: permission denied")
-    #expect(try root.ask(.put, putBody("m/1", [1])).status == 0)
+    #expect(try root.ask(.put, putBody("m/1", [1])).status == .ok)
     #expect(try response().events.count == 1)
-    #expect(try root.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "m")).status == 0)
-    #expect(try root.ask(.put, putBody("m/1", [2])).status == 0)
+    #expect(try root.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "m")).status == .ok)
+    #expect(try root.ask(.put, putBody("m/1", [2])).status == .ok)
     let end = try response()
     #expect(end.canceled && end.events.isEmpty && end.cancelReason.contains("permission denied"))
     #expect(!anna.socket.hasNews)
@@ -178,26 +178,26 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     for name in ["root", "anna"] {
       var request = UserAddRequest()
       (request.name, request.options) = (name, UserAddOptions(noPassword: true))
-      #expect(try change(.userAdd, request).status == 0)
+      #expect(try change(.userAdd, request).status == .ok)
     }
-    #expect(try change(.roleAdd, AuthNameRequest("m")).status == 0)
+    #expect(try change(.roleAdd, AuthNameRequest("m")).status == .ok)
     var grant = RoleGrantPermissionRequest()
     (grant.name, grant.permission) = ("m", Permission(.write, key: [109], rangeEnd: [110]))
-    #expect(try change(.roleGrantPermission, grant).status == 0)
+    #expect(try change(.roleGrantPermission, grant).status == .ok)
     for (user, role) in [("root", "root"), ("anna", "m")] {
-      #expect(try change(.userGrantRole, UserRoleRequest(user: user, role: role)).status == 0)
+      #expect(try change(.userGrantRole, UserRoleRequest(user: user, role: role)).status == .ok)
     }
-    #expect(try change(.authEnable, AuthNameRequest()).status == 0)
+    #expect(try change(.authEnable, AuthNameRequest()).status == .ok)
     let revision = running.node.status.users.table.revision
     let anna = Caller(.certificate, Array("anna".utf8), revision: revision)
     let root = Caller(.certificate, Array("root".utf8), revision: revision)
     #expect(try put("m", nil) == refusal(.emptyUserName))
-    #expect(try put("m", anna).status == 0)
+    #expect(try put("m", anna).status == .ok)
     #expect(try put("l", anna) == refusal(.permissionDenied))
-    #expect(try put("l", root).status == 0)
+    #expect(try put("l", root).status == .ok)
     #expect(try put("m", Caller(.certificate, [1], revision: revision)) == refusal(.permissionDenied))
     #expect(try change(.roleAdd, AuthNameRequest("x"), by: anna) == refusal(.permissionDenied))
-    #expect(try change(.roleAdd, AuthNameRequest("x"), by: root).status == 0)
+    #expect(try change(.roleAdd, AuthNameRequest("x"), by: root).status == .ok)
     // An older JWT must be renewed, and so must the token of a user that was recreated.
     #expect(try put("m", Caller(.jwt, anna.name, revision: revision)) == refusal(.oldAuthRevision))
     #expect(try put("m", Caller(.token, anna.name, revision: 1)) == refusal(.invalidAuthToken))
@@ -207,7 +207,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
       try done { reply in
         try RunningNode.call(lease) { (body) throws(StatusError) in try server.grantLease(body, reply: reply, by: root)
         }
-      }.status == 0)
+      }.status == .ok)
     let until = Date() + 20
     while try running.hasLease(5), Date() < until { usleep(50_000) }
     #expect(try !running.hasLease(5))

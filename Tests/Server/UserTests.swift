@@ -23,7 +23,7 @@ final class UserSession {
     stream += 1
     try socket.send(frame(method, body, stream: stream))
     let answer = try socket.frame()
-    return NodeAnswer(status: answer.header.status, body: answer.body)
+    return NodeAnswer(status: answer.header.code, body: answer.body)
   }
 
   func ask(_ method: NeedletailTransport.Method, _ message: some ProtoEncodable) throws -> NodeAnswer {
@@ -37,15 +37,15 @@ final class UserSession {
   /// Logs in, and makes the connection's further calls as that user.
   func become(_ name: String, _ password: String) throws -> String {
     let answer = try logIn(name, password)
-    #expect(answer.status == 0, "\(answer.text)")
+    #expect(answer.status == .ok, "\(answer.text)")
     let token = try answer.body.withUnsafeBytes { try AuthenticateResponse($0).token }
-    #expect(try ask(.credential, CredentialRequest(token)).status == 0)
+    #expect(try ask(.credential, CredentialRequest(token)).status == .ok)
     return token
   }
 
   func names(_ method: NeedletailTransport.Method, _ message: [UInt8] = []) throws -> [String] {
     let answer = try ask(method, message)
-    #expect(answer.status == 0, "\(answer.text)")
+    #expect(answer.status == .ok, "\(answer.text)")
     return try answer.body.withUnsafeBytes { try AuthNamesResponse($0).names }
   }
 
@@ -66,7 +66,7 @@ final class UserSession {
 }
 
 func refusal(_ error: StatusError) -> NodeAnswer {
-  NodeAnswer(status: error.code.rawValue, body: Bytes(error.message.utf8))
+  NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
 }
 
 @Suite struct UserTests {
@@ -82,28 +82,28 @@ func refusal(_ error: StatusError) -> NodeAnswer {
       #expect(try caller.ask(method, message) == refusal(wanted), "\(method)")
     }
     #expect(try caller.addUser("", "x") == refusal(.emptyUserName))
-    #expect(try caller.addUser("anna", "secret").status == 0)
+    #expect(try caller.addUser("anna", "secret").status == .ok)
     #expect(try caller.addUser("anna", "secret") == refusal(.userExists))
-    #expect(try caller.addUser("bert").status == 0)
-    #expect(try caller.addUser("zero", "a\0b").status == StatusCode.invalidArgument.rawValue)
+    #expect(try caller.addUser("bert").status == .ok)
+    #expect(try caller.addUser("zero", "a\0b").status == .invalidArgument)
     #expect(
       try caller.addUser("long", String(repeating: "x", count: 73)).text == "bcrypt: password length exceeds 72 bytes")
     #expect(try caller.names(.userList) == ["anna", "bert"])
-    for role in ["writers", "readers"] { #expect(try caller.ask(.roleAdd, AuthNameRequest(role)).status == 0) }
+    for role in ["writers", "readers"] { #expect(try caller.ask(.roleAdd, AuthNameRequest(role)).status == .ok) }
     #expect(try caller.ask(.roleAdd, AuthNameRequest("readers")) == refusal(.roleExists))
     #expect(try caller.names(.roleList) == ["readers", "writers"])
     #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "anna", role: "none")) == refusal(.roleNotFound))
     #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "none", role: "readers")) == refusal(.userNotFound))
     // Granting a role twice has no further effect. The root role need not exist.
     for role in ["writers", "readers", "readers", "root"] {
-      #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "anna", role: role)).status == 0)
+      #expect(try caller.ask(.userGrantRole, UserRoleRequest(user: "anna", role: role)).status == .ok)
     }
     #expect(try caller.names(.userGet, AuthNameRequest("anna").encoded()) == ["readers", "root", "writers"])
-    #expect(try caller.ask(.roleDelete, AuthNameRequest("readers")).status == 0)
+    #expect(try caller.ask(.roleDelete, AuthNameRequest("readers")).status == .ok)
     #expect(try caller.names(.userGet, AuthNameRequest("anna").encoded()) == ["root", "writers"])
     #expect(try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "readers")) == refusal(.roleNotGranted))
-    #expect(try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "writers")).status == 0)
-    #expect(try caller.addUser(String(repeating: "n", count: 256), nil).status == StatusCode.invalidArgument.rawValue)
+    #expect(try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "writers")).status == .ok)
+    #expect(try caller.addUser(String(repeating: "n", count: 256), nil).status == .invalidArgument)
   }
 
   @Test func permissionsAreSortedAndReplaced() throws {
@@ -115,7 +115,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
     for (kind, key, end) in [(.write, "c", "d"), (.read, "a", ""), (.read, "c", "\0"), (.readwrite, "c", "d")]
       as [(Permission.Kind, String, String)]
     {
-      #expect(try caller.grant("r", kind, key, end).status == 0)
+      #expect(try caller.grant("r", kind, key, end).status == .ok)
     }
     for (key, end) in [("", ""), ("b", "a"), ("b", "b")] {
       #expect(try caller.grant("r", .read, key, end) == refusal(.invalidAuthManagement))
@@ -138,7 +138,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
     #expect(
       try caller.ask(.roleRevokePermission, RoleRevokePermissionRequest(role: "r", key: [99]))
         == refusal(.permissionNotGranted))
-    #expect(try caller.ask(.roleRevokePermission, RoleRevokePermissionRequest(role: "r", key: [97])).status == 0)
+    #expect(try caller.ask(.roleRevokePermission, RoleRevokePermissionRequest(role: "r", key: [97])).status == .ok)
     #expect(try permissions("r").count == 2)
     _ = try caller.ask(.roleAdd, AuthNameRequest("root"))
     #expect(try permissions("root") == [Permission(.readwrite, rangeEnd: [0])])
@@ -151,7 +151,7 @@ func refusal(_ error: StatusError) -> NodeAnswer {
       defer { server.stop() }
       let caller = try UserSession(server)
       #expect(try caller.names(.userList).count == round)
-      #expect(try caller.addUser("user\(round)", "p").status == 0)
+      #expect(try caller.addUser("user\(round)", "p").status == .ok)
       let answer = try caller.ask(.authStatus)
       let status = try answer.body.withUnsafeBytes { try AuthStatusResponse($0) }
       #expect(status.authRevision == UInt64(round) + 2 && !status.enabled)

@@ -108,7 +108,7 @@ import Testing
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     for i in 2...10 { _ = try running.put(bytes("k"), [UInt8(i)]) }
-    #expect(try running.compact(5).status == 0)
+    #expect(try running.compact(5).status == .ok)
     let stream = running.sink.streams.open()
     let now = SeenWatch(key: bytes("k"))
     let past = SeenWatch(key: bytes("k"), start: 8, prevKV: true)
@@ -137,7 +137,7 @@ import Testing
     #expect(next.events.map(\.kv.modRevision) == [11, 12, 13, 14, 15])
     #expect(ahead.events.map(\.kv.modRevision) == [14, 15])
     // A compacted revision is unavailable, although it is still in memory.
-    #expect(try running.compact(13).status == 0)
+    #expect(try running.compact(13).status == .ok)
     try running.watch(laterGone, on: stream)
     #expect(box.wait { laterGone.isCancelled } && laterGone.lost == [12..<13] && laterGone.events.isEmpty)
     // A watch that was reported as compacted is removed, and its ID is free.
@@ -153,7 +153,7 @@ import Testing
     try begin([here], on: stream, running)
     for i in 2...6 { _ = try running.put(bytes("k"), [UInt8(i)]) }
     #expect(try running.waitForProgress(stream, to: 6))
-    #expect(try running.compact(5).status == 0)
+    #expect(try running.compact(5).status == .ok)
     let later = SeenWatch(key: bytes("k"), start: 5, prevKV: true)
     try begin([later], on: stream, running)
     #expect(running.sink.streams.wait { later.events.count == 2 })
@@ -308,7 +308,7 @@ import Testing
     #expect(box.wait { stream.waiting.count > 2 })
     _ = try running.put(bytes("other"), [1])
     try running.watch(late, on: stream)
-    #expect(try running.compact(603).status == 0)
+    #expect(try running.compact(603).status == .ok)
     var isWhole = false
     for _ in 0..<5_000 where other.events.isEmpty || late.id == nil {
       let next = box.locked { stream.waiting.first?.message }
@@ -434,7 +434,7 @@ import Testing
       let watch = SeenWatch(key: [1], start: next)
       try running.watch(watch, on: stream)
       try #require(box.wait { watch.events.count == 1 }, "try \(i): a change was not told")
-      try #require(running.sink.wait(for: address)?.status == 0)
+      try #require(running.sink.wait(for: address)?.status == .ok)
       // The hub goes idle when its last watcher ends.
       running.node.server.endWatch(stream.answers)
       box.close(stream)

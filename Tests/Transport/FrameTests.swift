@@ -128,6 +128,22 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
+  /// The other tests compare statuses by name.
+  @Test func statusCodesHaveGRPCsNumbers() {
+    let numbers: [StatusCode: UInt32] = [
+      .ok: 0, .cancelled: 1, .unknown: 2, .invalidArgument: 3, .deadlineExceeded: 4, .notFound: 5, .alreadyExists: 6, .permissionDenied: 7, .resourceExhausted: 8, .failedPrecondition: 9, .aborted: 10, .outOfRange: 11, .unimplemented: 12, .internal: 13, .unavailable: 14, .dataLoss: 15, .unauthenticated: 16,
+    ]
+    for code in StatusCode.allCases { #expect(numbers[code] == code.rawValue, "\(code)") }
+  }
+
+  /// RFC 9113, section 7. The other tests compare these codes by name.
+  @Test func http2ErrorCodesHaveTheNumbersOfRFC9113() {
+    let numbers: [(HTTP2Error, UInt32)] = [
+      (HTTP2Error.none, 0), (.protocolError, 1), (.internalError, 2), (.flowControlError, 3), (.streamClosed, 5), (.frameSizeError, 6), (.refusedStream, 7), (.cancel, 8), (.compressionError, 9), (.enhanceYourCalm, 11),
+    ]
+    for (code, number) in numbers { #expect(code.rawValue == number, "\(code)") }
+  }
+
   @Test func anErrorFrameCarriesItsCodeAndMessage() throws {
     var out = OutBuffer()
     defer { out.free() }
@@ -135,7 +151,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     out.appendErrorFrame(rawMethod: 99, stream: 5, code: .unimplemented, message: "no")
     let (frames, _, _) = try parse(Array(out.bytes.dropFirst()), side: .client)
     let (header, body) = try #require(frames.first)
-    #expect(header.status == 12 && header.stream == 5 && header.rawMethod == 99)
+    #expect(header.status == StatusCode.unimplemented.rawValue && header.stream == 5 && header.rawMethod == 99)
     #expect(header.isResponse && header.isEndOfStream)
     #expect(body == Array("no".utf8))
   }
@@ -165,7 +181,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     hello.appendFrame(to: &out)
     let (frames, left, _) = try parse(out.bytes.array, side: .client)
     let (header, body) = try #require(frames.first)
-    #expect(left == 0 && header.method == .hello && header.stream == 0 && header.status == 0)
+    #expect(left == 0 && header.method == .hello && header.stream == 0 && header.status == StatusCode.ok.rawValue)
     #expect(try withExactBytes(body) { bytes throws(ProtoError) in try Hello(bytes) } == hello)
   }
 }

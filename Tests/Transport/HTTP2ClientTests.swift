@@ -109,7 +109,7 @@ private final class NghttpClient {
 
   private static func serve(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.contains(.clientEnded), !stream.pointee.flags.contains(.ending) else { return }
-    guard stream.pointee.route.number != 0 else { return session.end(stream, 12, "no \(session.path(stream)) \u{e9}%") }
+    guard stream.pointee.route.number != 0 else { return session.end(stream, StatusCode.unimplemented.rawValue, "no \(session.path(stream)) \u{e9}%") }
     while case .message(let body, _) = session.message(stream) {
       let bytes = answer(body.prefix(3).reduce(0) { $0 << 8 | Int($1) })
       let isLast = !stream.pointee.route.isStream
@@ -118,7 +118,7 @@ private final class NghttpClient {
       if isLast { return session.discardInput(stream) }
       session.took(stream, body.count)
     }
-    session.end(stream, 0, "")
+    session.end(stream, StatusCode.ok.rawValue, "")
   }
 
   private func message(_ size: Int) -> [UInt8] { [0, 0, 0, 0, 3] + bigEndian(UInt32(size))[1...] }
@@ -154,7 +154,7 @@ private final class NghttpClient {
     try #require(client.goAway == nil && !rig.isOver)
     for (stream, call) in expected {
       let seen = try #require(client.exchanges[stream])
-      #expect(seen.end == 0 && seen.fields[":status"] == "200" && seen.fields["content-type"] == "application/grpc")
+      #expect(seen.end == HTTP2Error.none.rawValue && seen.fields[":status"] == "200" && seen.fields["content-type"] == "application/grpc")
       if call.path.hasPrefix("/nowhere") {
         #expect(seen.fields["grpc-status"] == "12" && seen.fields["grpc-message"] == "no \(call.path) %C3%A9%25")
       } else {

@@ -144,26 +144,26 @@ private struct Script {
       next += 2
       let all = block()
       let end: UInt8 = random.chance(40) ? 1 : 0
-      guard random.chance(20) else { return [HTTP2Frame(kind: 1, flags: 4 | end, stream: next - 2, payload: all)] }
+      guard random.chance(20) else { return [HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 4 | end, stream: next - 2, payload: all)] }
       let cut = random.below(all.count)
       return [
-        HTTP2Frame(kind: 1, flags: end, stream: next - 2, payload: Array(all[..<cut])),
-        HTTP2Frame(kind: 9, flags: 4, stream: next - 2, payload: Array(all[cut...])),
+        HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: end, stream: next - 2, payload: Array(all[..<cut])),
+        HTTP2Frame(kind: HTTP2Frame.Kind.continuation, flags: 4, stream: next - 2, payload: Array(all[cut...])),
       ]
     case 5...7:
       let bytes = random.bytes(random.below(200))
       let isPadded = random.chance(20)
       return [
         HTTP2Frame(
-          kind: 0, flags: (random.chance(30) ? 1 : 0) | (isPadded ? 8 : 0), stream: stream(),
+          kind: HTTP2Frame.Kind.data, flags: (random.chance(30) ? 1 : 0) | (isPadded ? 8 : 0), stream: stream(),
           payload: (isPadded ? [2] : []) + bytes + (isPadded ? [0, 0] : []))
       ]
-    case 8: return [HTTP2Frame(kind: 3, stream: stream(), payload: bigEndian(8))]
-    case 9: return [HTTP2Frame(kind: 4, payload: [0, 4] + bigEndian(UInt32(random.below(100_000))))]
+    case 8: return [HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: stream(), payload: bigEndian(HTTP2Error.cancel.rawValue))]
+    case 9: return [HTTP2Frame(kind: HTTP2Frame.Kind.settings, payload: [0, 4] + bigEndian(UInt32(random.below(100_000))))]
     case 10:
       return [
         HTTP2Frame(
-          kind: 8, stream: random.chance(50) ? 0 : stream(), payload: bigEndian(UInt32(random.below(1_000) + 1)))
+          kind: HTTP2Frame.Kind.window, stream: random.chance(50) ? 0 : stream(), payload: bigEndian(UInt32(random.below(1_000) + 1)))
       ]
     default:
       return [
@@ -223,16 +223,17 @@ private struct Script {
   /// Our session closes the connection if a closed stream is reused, which nghttp2 ignores. It resets only the stream
   /// if frames follow that stream's end, as RFC 9113 specifies.
   private func isKnownDifference(_ bytes: [UInt8], _ last: HTTP2Frame?, isOursOver: Bool) -> Bool {
-    guard let last, bytes[3] <= 1 else { return false }
-    if isOursOver { return last.kind == 7 && [1, 5].contains(last.payload[7]) }
-    return last.kind == 3 && last.payload == bigEndian(HTTP2Error.streamClosed.rawValue)
+    guard let last, bytes[3] <= HTTP2Frame.Kind.headers else { return false }
+    let codes = [HTTP2Error.protocolError.rawValue, HTTP2Error.streamClosed.rawValue]
+    if isOursOver { return last.kind == HTTP2Frame.Kind.goAway && codes.contains(UInt32(last.payload[7])) }
+    return last.kind == HTTP2Frame.Kind.reset && last.payload == bigEndian(HTTP2Error.streamClosed.rawValue)
   }
 
   @Test(arguments: seeds(400)) func aSessionHandlesRandomFramesAsNghttp2Does(seed: UInt64) throws {
     var script = Script(seed: seed)
     let rig = try HTTP2Rig(limits)
     let other = NghttpServer(limits)
-    let opening = HTTP2Frame.preface + HTTP2Frame(kind: 4).bytes
+    let opening = HTTP2Frame.preface + HTTP2Frame(kind: HTTP2Frame.Kind.settings).bytes
     rig.receive(opening)
     other.receive(opening)
     for _ in 0..<80 {

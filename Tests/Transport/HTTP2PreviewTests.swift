@@ -1,4 +1,5 @@
 import NeedletailTransport
+import TestSupport
 import Testing
 
 struct HTTP2PreviewTests {
@@ -7,18 +8,18 @@ struct HTTP2PreviewTests {
   }
 
   private func data(_ message: [UInt8], flags: UInt8 = 1, isCompressed: Bool = false) -> [UInt8] {
-    frame(kind: 0, flags: flags, [isCompressed ? 1 : 0, 0, 0, 0, UInt8(message.count)] + message)
+    frame(kind: HTTP2Frame.Kind.data, flags: flags, [isCompressed ? 1 : 0, 0, 0, 0, UInt8(message.count)] + message)
   }
 
   private func preview(_ bytes: [UInt8]) -> [UInt8]? {
     bytes.withUnsafeBytes { HTTP2Preview.onlyMessage(in: $0).map(Array.init) }
   }
 
-  private var headers: [UInt8] { frame(kind: 1, flags: 4, [0x83, 0x86]) }
+  private var headers: [UInt8] { frame(kind: HTTP2Frame.Kind.headers, flags: 4, [0x83, 0x86]) }
 
   @Test func thePreviewFindsTheMessageAmongControlFrames() {
-    let ping = frame(kind: 6, flags: 0, [UInt8](repeating: 0, count: 8))
-    let window = frame(kind: 8, flags: 0, [0, 0, 1, 0])
+    let ping = frame(kind: HTTP2Frame.Kind.ping, flags: 0, [UInt8](repeating: 0, count: 8))
+    let window = frame(kind: HTTP2Frame.Kind.window, flags: 0, [0, 0, 1, 0])
     #expect(preview(headers + data([1, 2, 3])) == [1, 2, 3])
     #expect(preview(window + ping + headers + data([1, 2, 3])) == [1, 2, 3])
   }
@@ -30,6 +31,6 @@ struct HTTP2PreviewTests {
     #expect(preview(headers + data([1], flags: 0)) == nil)
     #expect(preview(headers + data([1], flags: 9)) == nil, "padded")
     #expect(preview(headers + data([1], isCompressed: true)) == nil)
-    #expect(preview(headers + frame(kind: 0, flags: 1, [0, 0, 0, 0, 9, 1])) == nil)
+    #expect(preview(headers + frame(kind: HTTP2Frame.Kind.data, flags: 1, [0, 0, 0, 0, 9, 1])) == nil)
   }
 }

@@ -73,7 +73,7 @@ private func setting(_ number: UInt8, _ value: UInt32) -> HTTP2Frame {
 }
 
 private func window(_ stream: UInt32, _ size: UInt32) -> HTTP2Frame { frame(Kind.window, 0, stream, bigEndian(size)) }
-private func reset(_ stream: UInt32) -> HTTP2Frame { frame(Kind.reset, 0, stream, bigEndian(8)) }
+private func reset(_ stream: UInt32) -> HTTP2Frame { frame(Kind.reset, 0, stream, bigEndian(HTTP2Error.cancel.rawValue)) }
 
 /// A stream that lasts, open on the client's side or not.
 private func lasting(_ stream: UInt32, isEnd: Bool = false) -> HTTP2Frame {
@@ -265,7 +265,7 @@ private let requestRules: [Rule] = [
     limits.continuations = 2
     return try HTTP2Rig(limits) { session, stream in
       guard stream.pointee.route.number == 1, stream.pointee.flags.contains(.clientEnded) else { return }
-      session.end(stream, 0, "")
+      session.end(stream, StatusCode.ok.rawValue, "")
     }
   }
 

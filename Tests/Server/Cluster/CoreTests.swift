@@ -106,13 +106,13 @@ import Testing
     _ = forwarding.dispatch(now_ns: 1, &effects) { _, _ in PeerRoute(connection: ConnectionID(9), version: .histories) }
     effects = Effects()
     forwarding.receive(
-      PeerResponse(number: 1, status: 0, body: response.encoded()), on: ConnectionID(9), before, &effects)
+      PeerResponse(number: 1, status: StatusCode.ok.rawValue, body: response.encoded()), on: ConnectionID(9), before, &effects)
     // The change is committed, regardless of the next leader.
     forwarding.follow(leader: 4, &effects)
     forwarding.confirmChanges(in: before, &effects)
     #expect(effects.list.isEmpty)
     forwarding.confirmChanges(in: after, &effects)
-    let successes = effects.list.count { if case .respond(_, status: 0, _) = $0 { true } else { false } }
+    let successes = effects.list.count { if case .respond(_, status: StatusCode.ok.rawValue, _) = $0 { true } else { false } }
     #expect(successes == 1 && forwarding.isIdle)
   }
 
@@ -130,7 +130,7 @@ import Testing
       var chunk = SnapshotResponseView()
       (chunk.snapshotID, chunk.offset, chunk.blob) = (9, offset, blob)
       if count < Self.chunkBytes { chunk.fileBytes = UInt64(fileBytes) }
-      return PeerResponse(number: request.number, status: 0, body: chunk.encoded())
+      return PeerResponse(number: request.number, status: StatusCode.ok.rawValue, body: chunk.encoded())
     }
   }
 

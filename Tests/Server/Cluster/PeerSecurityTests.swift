@@ -188,7 +188,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     defer { room.deallocate() }
     let body = [UInt8](count: 3_000_000) { $0 &* 31 >> 3 }
     (one.phase, other.phase) = (.open, .open)
-    let message = PeerMessage.response(PeerResponse(number: 1, status: 0, body: body))
+    let message = PeerMessage.response(PeerResponse(number: 1, status: StatusCode.ok.rawValue, body: body))
     one.send(message)
     var found: PeerMessage?
     var isGreeted = false
