@@ -53,7 +53,7 @@ sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 # a process's time limit, and its fifty seeds run the same code.
 sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
-	  --skip '$(LEAKFREE)|/seedsHold|/staleReadsAreNoticed'
+	  --skip '$(LEAKFREE)|/simulatedClustersKeepAllInvariantsUnderEveryFault|/staleReadsAreDetected'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 
 sanitize-thread: deps-basic .build-toolchain ## Run the concurrent Swift tests under the thread sanitizer

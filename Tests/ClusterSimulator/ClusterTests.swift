@@ -11,7 +11,7 @@ import Testing
   /// 320 seeds run more than a million steps.
   private static let all = seeds(320)
 
-  @Test func seedsHold() {
+  @Test func simulatedClustersKeepAllInvariantsUnderEveryFault() {
     var (faults, coverage) = (FaultCounts(), CoreCoverage())
     var steps = 0
     var answered = 0
@@ -33,7 +33,7 @@ import Testing
     #expect(coverage.missingSteps == [])
   }
 
-  /// For `make test`, which leaves `seedsHold` to `make test-full`.
+  /// For `make test`, which leaves `simulatedClustersKeepAllInvariantsUnderEveryFault` to `make test-full`.
   @Test func fiftySimulatedClustersKeepAllInvariants() {
     for seed in 1...50 as ClosedRange<UInt64> {
       #expect(SimulationReport.run(seed: seed).failure == nil, "needletail-sim shrink \(seed)")
@@ -48,7 +48,7 @@ import Testing
   }
 
   /// For `make quick`.
-  @Test(arguments: [1, 2] as [UInt64]) func twoSeedsHold(seed: UInt64) {
+  @Test(arguments: [1, 2] as [UInt64]) func twoSimulatedClustersKeepAllInvariants(seed: UInt64) {
     #expect(SimulationReport.run(seed: seed).failure == nil)
   }
 
@@ -67,7 +67,7 @@ import Testing
 
   /// Clock drift beyond the bound of leader leases causes stale reads, which the checker detects. The shrunk run still
   /// fails.
-  @Test func staleReadsAreNoticedAndMadeSmall() throws {
+  @Test func staleReadsAreDetectedAndTheFailingRunIsShrunk() throws {
     var settings = ClusterSettings()
     settings.clocks = .unbounded
     let failure = "the clients' history is not-linearizable"
