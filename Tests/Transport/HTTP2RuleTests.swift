@@ -11,14 +11,14 @@ private enum Outcome: Equatable, CustomStringConvertible {
   /// The connection continues without an error.
   case fine
   /// The call on the stream gets a response.
-  case answered(UInt32)
+  case responded(UInt32)
   case reset(UInt32, HTTP2Error)
   case ended(HTTP2Error)
 
   var description: String {
     switch self {
     case .fine: "fine"
-    case .answered(let stream): "stream \(stream) is answered"
+    case .responded(let stream): "stream \(stream) gets a response"
     case .reset(let stream, let code): "stream \(stream) is reset: \(code)"
     case .ended(let code): "the connection ends: \(code)"
     }
@@ -86,174 +86,174 @@ private let windowMax = UInt32(Int32.max)
 // MARK: - The rules
 
 private let connectionRules: [Rule] = [
-  Rule("4.1", "a frame of no known kind", .fine, frame(0x16, 0, 0, [1, 2, 3]), frame(0x17, 255, 7, [])),
-  Rule("4.1", "flags that mean nothing", .fine, frame(Kind.ping, 0x16, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("4.1", "the reserved bit", .fine, frame(Kind.ping, 0, 1 << 31, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("4.2", "DATA of 16 KiB", .fine, lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_384))),
-  Rule("4.2", "DATA of more", .ended(.frameSizeError), lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_385))),
-  Rule("4.2", "HEADERS of more", .ended(.frameSizeError), headers(1, 4, [UInt8](repeating: 0x82, count: 16_385))),
+  Rule("4.1", "frames of unknown type", .fine, frame(0x16, 0, 0, [1, 2, 3]), frame(0x17, 255, 7, [])),
+  Rule("4.1", "undefined flags", .fine, frame(Kind.ping, 0x16, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule("4.1", "reserved bit set in the stream identifier", .fine, frame(Kind.ping, 0, 1 << 31, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule("4.2", "DATA at the maximum frame size", .fine, lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_384))),
+  Rule("4.2", "DATA over the maximum frame size", .ended(.frameSizeError), lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_385))),
+  Rule("4.2", "HEADERS over the maximum frame size", .ended(.frameSizeError), headers(1, 4, [UInt8](repeating: 0x82, count: 16_385))),
   Rule(
-    "4.3", "a block that is no HPACK", .ended(.compressionError), headers(1, 4, [0xff, 0xff, 0xff, 0xff, 0xff, 0xff])),
-  Rule("4.3", "a block that refers to nothing", .ended(.compressionError), headers(1, 4, [0xbf])),
-  Rule("4.3", "a block that ends within a field", .ended(.compressionError), headers(1, 4, [0x40, 5, 97])),
+    "4.3", "invalid HPACK in a field block", .ended(.compressionError), headers(1, 4, [0xff, 0xff, 0xff, 0xff, 0xff, 0xff])),
+  Rule("4.3", "HPACK index out of range", .ended(.compressionError), headers(1, 4, [0xbf])),
+  Rule("4.3", "truncated field block", .ended(.compressionError), headers(1, 4, [0x40, 5, 97])),
   Rule(
-    "4.3", "such a block of who is not heard", .ended(.compressionError), lasting(1, isEnd: true), headers(1, 4, [0xbf])
+    "4.3", "invalid field block on a half-closed stream", .ended(.compressionError), lasting(1, isEnd: true), headers(1, 4, [0xbf])
   ),
   Rule(
-    "4.3", "PRIORITY within a block", .ended(.protocolError), headers(1, 0),
+    "4.3", "PRIORITY inside a field block", .ended(.protocolError), headers(1, 0),
     frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
-  Rule("4.3", "HEADERS of another stream within a block", .ended(.protocolError), headers(1, 0), headers(3)),
-  Rule("5.5", "an unknown frame within a block", .ended(.protocolError), headers(1, 0), frame(0x16)),
-  Rule("6.5", "SETTINGS", .fine, setting(4, 100), setting(99, 1), frame(Kind.settings)),
+  Rule("4.3", "HEADERS for another stream inside a field block", .ended(.protocolError), headers(1, 0), headers(3)),
+  Rule("5.5", "unknown frame type inside a field block", .ended(.protocolError), headers(1, 0), frame(0x16)),
+  Rule("6.5", "known, unknown and empty SETTINGS", .fine, setting(4, 100), setting(99, 1), frame(Kind.settings)),
   Rule(
-    "6.5", "SETTINGS that acknowledge something", .ended(.frameSizeError),
+    "6.5", "SETTINGS ACK with a payload", .ended(.frameSizeError),
     frame(Kind.settings, 1, 0, [0, 4, 0, 0, 0, 1])),
-  Rule("6.5", "SETTINGS of a stream", .ended(.protocolError), frame(Kind.settings, 0, 1, [0, 4, 0, 0, 0, 1])),
-  Rule("6.5", "SETTINGS that are cut", .ended(.frameSizeError), frame(Kind.settings, 0, 0, [0, 4, 0])),
+  Rule("6.5", "SETTINGS on a nonzero stream", .ended(.protocolError), frame(Kind.settings, 0, 1, [0, 4, 0, 0, 0, 1])),
+  Rule("6.5", "SETTINGS length not a multiple of 6", .ended(.frameSizeError), frame(Kind.settings, 0, 0, [0, 4, 0])),
   Rule("6.5.2", "ENABLE_PUSH of 2", .ended(.protocolError), setting(2, 2)),
-  Rule("6.5.2", "a window of more than 2 GiB", .ended(.flowControlError), setting(4, 1 << 31)),
-  Rule("6.5.2", "a frame size that is too small", .ended(.protocolError), setting(5, 16_383)),
-  Rule("6.5.2", "a frame size that is too large", .ended(.protocolError), setting(5, 1 << 24)),
+  Rule("6.5.2", "INITIAL_WINDOW_SIZE above 2^31-1", .ended(.flowControlError), setting(4, 1 << 31)),
+  Rule("6.5.2", "MAX_FRAME_SIZE below 2^14", .ended(.protocolError), setting(5, 16_383)),
+  Rule("6.5.2", "MAX_FRAME_SIZE above 2^24-1", .ended(.protocolError), setting(5, 1 << 24)),
   Rule(
-    "6.6", "PUSH_PROMISE", .ended(.protocolError), lasting(1), frame(Kind.pushPromise, 4, 1, bigEndian(2) + block())),
-  Rule("6.7", "PING that answers nothing", .fine, frame(Kind.ping, 1, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("6.7", "PING of a stream", .ended(.protocolError), frame(Kind.ping, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
+    "6.6", "PUSH_PROMISE from a client", .ended(.protocolError), lasting(1), frame(Kind.pushPromise, 4, 1, bigEndian(2) + block())),
+  Rule("6.7", "unsolicited PING ACK", .fine, frame(Kind.ping, 1, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule("6.7", "PING on a nonzero stream", .ended(.protocolError), frame(Kind.ping, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
   Rule("6.7", "PING of 6 bytes", .ended(.frameSizeError), frame(Kind.ping, 0, 0, [0, 0, 0, 0, 0, 0])),
-  Rule("6.8", "GOAWAY of a stream", .ended(.protocolError), frame(Kind.goAway, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("6.8", "GOAWAY that is cut", .ended(.frameSizeError), frame(Kind.goAway, 0, 0, [0, 0, 0, 0])),
-  Rule("7", "an error that is not known", .fine, lasting(1), frame(Kind.reset, 0, 1, bigEndian(255))),
+  Rule("6.8", "GOAWAY on a nonzero stream", .ended(.protocolError), frame(Kind.goAway, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule("6.8", "truncated GOAWAY", .ended(.frameSizeError), frame(Kind.goAway, 0, 0, [0, 0, 0, 0])),
+  Rule("7", "unknown error code", .fine, lasting(1), frame(Kind.reset, 0, 1, bigEndian(255))),
   Rule("RFC 9218, 2.1", "NO_RFC7540_PRIORITIES of 2", .ended(.protocolError), setting(9, 2)),
 ]
 
 private let streamRules: [Rule] = [
-  Rule("5.1", "DATA before HEADERS", .ended(.protocolError), data(1)),
-  Rule("5.1", "RST_STREAM before HEADERS", .ended(.protocolError), reset(1)),
-  Rule("5.1", "WINDOW_UPDATE before HEADERS", .ended(.protocolError), window(1, 100)),
-  Rule("5.1", "CONTINUATION before HEADERS", .ended(.protocolError), frame(Kind.continuation, 4, 1, block())),
-  Rule("5.1", "DATA behind the client's end", .reset(1, .streamClosed), lasting(1, isEnd: true), data(1)),
-  Rule("5.1", "HEADERS behind the client's end", .reset(1, .streamClosed), lasting(1, isEnd: true), headers(1, 5)),
-  Rule("5.1", "WINDOW_UPDATE behind the client's end", .fine, lasting(1, isEnd: true), window(1, 100)),
+  Rule("5.1", "DATA on an idle stream", .ended(.protocolError), data(1)),
+  Rule("5.1", "RST_STREAM on an idle stream", .ended(.protocolError), reset(1)),
+  Rule("5.1", "WINDOW_UPDATE on an idle stream", .ended(.protocolError), window(1, 100)),
+  Rule("5.1", "CONTINUATION on an idle stream", .ended(.protocolError), frame(Kind.continuation, 4, 1, block())),
+  Rule("5.1", "DATA on a half-closed (remote) stream", .reset(1, .streamClosed), lasting(1, isEnd: true), data(1)),
+  Rule("5.1", "HEADERS on a half-closed (remote) stream", .reset(1, .streamClosed), lasting(1, isEnd: true), headers(1, 5)),
+  Rule("5.1", "WINDOW_UPDATE on a half-closed (remote) stream", .fine, lasting(1, isEnd: true), window(1, 100)),
   Rule(
-    "5.1", "CONTINUATION behind the client's end", .ended(.protocolError), lasting(1, isEnd: true),
+    "5.1", "CONTINUATION on a half-closed (remote) stream", .ended(.protocolError), lasting(1, isEnd: true),
     frame(Kind.continuation, 4, 1)),
-  Rule("5.1", "DATA behind both ends", .ended(.streamClosed), headers(1), data(1), data(1)),
-  Rule("5.1", "DATA behind the client's reset", .ended(.streamClosed), lasting(1), reset(1), data(1)),
-  Rule("5.1", "RST_STREAM behind both ends", .answered(1), headers(1), data(1), reset(1)),
-  Rule("5.1", "WINDOW_UPDATE behind both ends", .answered(1), headers(1), data(1), window(1, 1)),
+  Rule("5.1", "DATA on a closed stream", .ended(.streamClosed), headers(1), data(1), data(1)),
+  Rule("5.1", "DATA after the client's RST_STREAM", .ended(.streamClosed), lasting(1), reset(1), data(1)),
+  Rule("5.1", "RST_STREAM on a closed stream", .responded(1), headers(1), data(1), reset(1)),
+  Rule("5.1", "WINDOW_UPDATE on a closed stream", .responded(1), headers(1), data(1), window(1, 1)),
   Rule(
-    "5.1", "PRIORITY behind both ends", .answered(1), headers(1), data(1), frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
+    "5.1", "PRIORITY on a closed stream", .responded(1), headers(1), data(1), frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
   // Frames that were in flight when the server reset the stream.
   Rule(
-    "5.1", "DATA behind the server's reset", .reset(1, .protocolError), lasting(1), window(1, 0), data(1), data(1, 0)),
-  Rule("5.1", "HEADERS behind the server's reset", .reset(1, .protocolError), lasting(1), window(1, 0), headers(1, 5)),
-  Rule("5.1.1", "a stream with an even number", .ended(.protocolError), headers(2)),
-  Rule("5.1.1", "a smaller number than before", .ended(.protocolError), headers(5), headers(3)),
-  Rule("5.1.1", "a number that was used", .ended(.protocolError), headers(5), data(5), headers(5)),
-  Rule("5.1.1", "numbers left out", .answered(99), headers(5), headers(99), data(99)),
+    "5.1", "DATA after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), data(1), data(1, 0)),
+  Rule("5.1", "HEADERS after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), headers(1, 5)),
+  Rule("5.1.1", "even stream identifier", .ended(.protocolError), headers(2)),
+  Rule("5.1.1", "decreasing stream identifier", .ended(.protocolError), headers(5), headers(3)),
+  Rule("5.1.1", "reused stream identifier", .ended(.protocolError), headers(5), data(5), headers(5)),
+  Rule("5.1.1", "skipped stream identifiers", .responded(99), headers(5), headers(99), data(99)),
   Rule(
-    "5.1.2", "more streams than there may be", .reset(7, .refusedStream), lasting(1), lasting(3), lasting(5), lasting(7)
+    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded before the SETTINGS ACK", .reset(7, .refusedStream), lasting(1), lasting(3), lasting(5), lasting(7)
   ),
   Rule(
-    "5.1.2", "the same of who knows how many", .ended(.protocolError), frame(Kind.settings, 1), lasting(1), lasting(3),
+    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded after the SETTINGS ACK", .ended(.protocolError), frame(Kind.settings, 1), lasting(1), lasting(3),
     lasting(5), lasting(7)),
   Rule(
-    "5.1.2", "a stream in the place of another", .answered(7), lasting(1), lasting(3), lasting(5), reset(3), headers(7),
+    "5.1.2", "a reset stream does not count toward the limit", .responded(7), lasting(1), lasting(3), lasting(5), reset(3), headers(7),
     data(7)),
-  Rule("6.1", "DATA of no stream", .ended(.protocolError), data(0)),
-  Rule("6.1", "DATA with padding", .answered(1), headers(1), data(1, 9, [3] + message + [0, 0, 0])),
-  Rule("6.1", "nothing but padding", .answered(1), headers(1), data(1, 0), data(1, 9, [3, 0, 0, 0])),
-  Rule("6.1", "more padding than DATA", .ended(.protocolError), lasting(1), data(1, 8, [5, 0, 0, 0, 0])),
-  Rule("6.1", "no length of the padding", .ended(.frameSizeError), lasting(1), data(1, 8, [])),
-  Rule("6.2", "HEADERS of no stream", .ended(.protocolError), headers(0)),
+  Rule("6.1", "DATA on stream 0", .ended(.protocolError), data(0)),
+  Rule("6.1", "DATA with padding", .responded(1), headers(1), data(1, 9, [3] + message + [0, 0, 0])),
+  Rule("6.1", "DATA with only padding", .responded(1), headers(1), data(1, 0), data(1, 9, [3, 0, 0, 0])),
+  Rule("6.1", "padding longer than the DATA payload", .ended(.protocolError), lasting(1), data(1, 8, [5, 0, 0, 0, 0])),
+  Rule("6.1", "padded DATA without a Pad Length", .ended(.frameSizeError), lasting(1), data(1, 8, [])),
+  Rule("6.2", "HEADERS on stream 0", .ended(.protocolError), headers(0)),
   Rule(
-    "6.2", "HEADERS with padding and priority", .answered(1),
+    "6.2", "HEADERS with padding and priority", .responded(1),
     headers(1, 0x2c, [2, 0, 0, 0, 0, 16] + block() + [0, 0]), data(1)),
-  Rule("6.2", "more padding than HEADERS", .ended(.protocolError), headers(1, 12, [200] + block())),
-  Rule("6.2", "HEADERS that end within their priority", .ended(.frameSizeError), headers(1, 0x24, [0, 0, 0])),
-  Rule("6.3", "PRIORITY of no stream", .ended(.protocolError), frame(Kind.priority, 0, 0, [0, 0, 0, 0, 1])),
+  Rule("6.2", "padding longer than the HEADERS payload", .ended(.protocolError), headers(1, 12, [200] + block())),
+  Rule("6.2", "HEADERS with truncated priority fields", .ended(.frameSizeError), headers(1, 0x24, [0, 0, 0])),
+  Rule("6.3", "PRIORITY on stream 0", .ended(.protocolError), frame(Kind.priority, 0, 0, [0, 0, 0, 0, 1])),
   Rule("6.3", "PRIORITY of 4 bytes", .ended(.frameSizeError), lasting(1), frame(Kind.priority, 0, 1, [0, 0, 0, 0])),
   Rule(
-    "6.3", "PRIORITY of a stream that is none yet", .answered(1), frame(Kind.priority, 0, 9, [0, 0, 0, 0, 1]),
+    "6.3", "PRIORITY on an idle stream", .responded(1), frame(Kind.priority, 0, 9, [0, 0, 0, 0, 1]),
     headers(1), data(1)),
-  Rule("6.4", "RST_STREAM of no stream", .ended(.protocolError), reset(0)),
+  Rule("6.4", "RST_STREAM on stream 0", .ended(.protocolError), reset(0)),
   Rule("6.4", "RST_STREAM of 3 bytes", .ended(.frameSizeError), lasting(1), frame(Kind.reset, 0, 1, [0, 0, 0])),
-  Rule("6.9", "WINDOW_UPDATE of nothing", .ended(.protocolError), window(0, 0)),
-  Rule("6.9", "WINDOW_UPDATE of nothing on a stream", .reset(1, .protocolError), lasting(1), window(1, 0)),
+  Rule("6.9", "zero window increment on the connection", .ended(.protocolError), window(0, 0)),
+  Rule("6.9", "zero window increment on a stream", .reset(1, .protocolError), lasting(1), window(1, 0)),
   Rule("6.9", "WINDOW_UPDATE of 3 bytes", .ended(.frameSizeError), frame(Kind.window, 0, 0, [0, 0, 1])),
-  Rule("6.9.1", "a window beyond 2 GiB", .ended(.flowControlError), window(0, windowMax), window(0, windowMax)),
+  Rule("6.9.1", "connection window above 2^31-1", .ended(.flowControlError), window(0, windowMax), window(0, windowMax)),
   Rule(
-    "6.9.1", "a stream's window beyond 2 GiB", .reset(1, .flowControlError), lasting(1), window(1, windowMax),
+    "6.9.1", "stream window above 2^31-1", .reset(1, .flowControlError), lasting(1), window(1, windowMax),
     window(1, windowMax)),
   Rule(
-    "6.9.2", "settings that make a window larger than 2 GiB", .ended(.flowControlError), lasting(1),
+    "6.9.2", "INITIAL_WINDOW_SIZE overflows a stream window", .ended(.flowControlError), lasting(1),
     window(1, windowMax - 65_535), setting(4, 65_536)),
   Rule(
-    "6.10", "a block in three frames", .answered(1), headers(1, 0, Array(block()[..<9])),
+    "6.10", "field block in three frames", .responded(1), headers(1, 0, Array(block()[..<9])),
     frame(Kind.continuation, 0, 1, Array(block()[9..<30])), frame(Kind.continuation, 4, 1, Array(block()[30...])),
     data(1)),
   Rule(
-    "6.10", "a block whose last frame is empty", .answered(1), headers(1, 0), frame(Kind.continuation, 4, 1), data(1)),
-  Rule("6.10", "DATA within a block", .ended(.protocolError), headers(1, 0), data(1)),
-  Rule("6.10", "CONTINUATION of no stream", .ended(.protocolError), headers(1, 0), frame(Kind.continuation, 4, 0)),
-  Rule("6.10", "CONTINUATION of another stream", .ended(.protocolError), headers(1, 0), frame(Kind.continuation, 4, 3)),
-  Rule("6.10", "CONTINUATION of what was whole", .ended(.protocolError), lasting(1), frame(Kind.continuation, 4, 1)),
+    "6.10", "empty final CONTINUATION", .responded(1), headers(1, 0), frame(Kind.continuation, 4, 1), data(1)),
+  Rule("6.10", "DATA inside a field block", .ended(.protocolError), headers(1, 0), data(1)),
+  Rule("6.10", "CONTINUATION on stream 0", .ended(.protocolError), headers(1, 0), frame(Kind.continuation, 4, 0)),
+  Rule("6.10", "CONTINUATION on another stream", .ended(.protocolError), headers(1, 0), frame(Kind.continuation, 4, 3)),
+  Rule("6.10", "CONTINUATION after END_HEADERS", .ended(.protocolError), lasting(1), frame(Kind.continuation, 4, 1)),
   Rule(
-    "10.5.1", "a block without end", .ended(.enhanceYourCalm), headers(1, 0), frame(Kind.continuation, 0, 1),
+    "10.5.1", "too many CONTINUATION frames", .ended(.enhanceYourCalm), headers(1, 0), frame(Kind.continuation, 0, 1),
     frame(Kind.continuation, 0, 1), frame(Kind.continuation, 0, 1)),
 ]
 
 private let requestRules: [Rule] = [
-  Rule("8.1", "HEADERS behind the data", .answered(1), headers(1), data(1, 0), headers(1, 5, literal("a", "b"))),
+  Rule("8.1", "trailers", .responded(1), headers(1), data(1, 0), headers(1, 5, literal("a", "b"))),
   Rule(
-    "8.1", "HEADERS that end nothing", .reset(1, .protocolError), headers(1), data(1, 0),
+    "8.1", "trailers without END_STREAM", .reset(1, .protocolError), headers(1), data(1, 0),
     headers(1, 4, literal("a", "b"))),
   Rule(
-    "8.1", "a pseudo-field behind the data", .reset(1, .protocolError), headers(1), data(1, 0),
+    "8.1", "pseudo-header field in trailers", .reset(1, .protocolError), headers(1), data(1, 0),
     headers(1, 5, literal(":path", "/"))),
   Rule(
-    "8.1.1", "less data than announced", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "7"))),
+    "8.1.1", "content shorter than content-length", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "7"))),
     data(1)),
   Rule(
-    "8.1.1", "more data than announced", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "5"))),
+    "8.1.1", "content longer than content-length", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "5"))),
     data(1)),
   Rule(
-    "8.1.1", "data as announced", .answered(1), headers(1, 4, block(and: ("content-length", "6"))),
+    "8.1.1", "content that matches content-length", .responded(1), headers(1, 4, block(and: ("content-length", "6"))),
     data(1, 0, Array(message[..<2])), data(1, 1, Array(message[2...]))),
   Rule(
-    "8.1.1", "data announced, and none", .reset(1, .protocolError), headers(1, 5, block(and: ("content-length", "1")))),
+    "8.1.1", "nonzero content-length without content", .reset(1, .protocolError), headers(1, 5, block(and: ("content-length", "1")))),
   Rule(
-    "8.1.1", "two announcements", .reset(1, .protocolError),
+    "8.1.1", "conflicting content-length fields", .reset(1, .protocolError),
     headers(1, 4, block(and: ("content-length", "6"), ("content-length", "7")))),
   Rule(
-    "8.1.1", "an announcement that is no number", .reset(1, .protocolError),
+    "8.1.1", "negative content-length", .reset(1, .protocolError),
     headers(1, 4, block(and: ("content-length", "-6")))),
-  Rule("8.2.1", "capital letters", .reset(1, .protocolError), headers(1, 4, block(and: ("X-Test", "ok")))),
-  Rule("8.2.1", "a name of nothing", .reset(1, .protocolError), headers(1, 4, block(and: ("", "ok")))),
-  Rule("8.2.1", "a blank in a name", .reset(1, .protocolError), headers(1, 4, block(and: ("x test", "ok")))),
+  Rule("8.2.1", "uppercase field name", .reset(1, .protocolError), headers(1, 4, block(and: ("X-Test", "ok")))),
+  Rule("8.2.1", "empty field name", .reset(1, .protocolError), headers(1, 4, block(and: ("", "ok")))),
+  Rule("8.2.1", "space in a field name", .reset(1, .protocolError), headers(1, 4, block(and: ("x test", "ok")))),
   Rule(
-    "8.2.1", "the end of a line in a value", .reset(1, .protocolError), headers(1, 4, block(and: ("x", "a\r\nb: c")))),
-  Rule("8.2.2", "connection", .reset(1, .protocolError), headers(1, 4, block(and: ("connection", "keep-alive")))),
+    "8.2.1", "CRLF in a field value", .reset(1, .protocolError), headers(1, 4, block(and: ("x", "a\r\nb: c")))),
+  Rule("8.2.2", "Connection header field", .reset(1, .protocolError), headers(1, 4, block(and: ("connection", "keep-alive")))),
   Rule(
-    "8.2.2", "transfer-encoding", .reset(1, .protocolError), headers(1, 4, block(and: ("transfer-encoding", "chunked")))
+    "8.2.2", "Transfer-Encoding header field", .reset(1, .protocolError), headers(1, 4, block(and: ("transfer-encoding", "chunked")))
   ),
   Rule(
-    "8.2.2", "te of other than trailers", .reset(1, .protocolError),
+    "8.2.2", "TE with a value other than trailers", .reset(1, .protocolError),
     headers(1, 4, block(and: ("te", "trailers, deflate")))),
-  Rule("8.2.2", "te", .answered(1), headers(1, 4, block(and: ("te", "trailers"))), data(1)),
-  Rule("8.3", "an unknown pseudo-field", .reset(1, .protocolError), headers(1, 4, literal(":test", "ok") + block())),
+  Rule("8.2.2", "TE with the value trailers", .responded(1), headers(1, 4, block(and: ("te", "trailers"))), data(1)),
+  Rule("8.3", "unknown pseudo-header field", .reset(1, .protocolError), headers(1, 4, literal(":test", "ok") + block())),
   Rule(
-    "8.3", "an answer's pseudo-field", .reset(1, .protocolError), headers(1, 4, literal(":status", "200") + block())),
+    "8.3", "response pseudo-header field in a request", .reset(1, .protocolError), headers(1, 4, literal(":status", "200") + block())),
   Rule(
-    "8.3", "a pseudo-field behind others", .reset(1, .protocolError),
+    "8.3", "pseudo-header field after a regular field", .reset(1, .protocolError),
     headers(1, 4, block(without: ":method", and: (":method", "POST")))),
-  Rule("8.3.1", "no method", .reset(1, .protocolError), headers(1, 4, block(without: ":method"))),
-  Rule("8.3.1", "no scheme", .reset(1, .protocolError), headers(1, 4, block(without: ":scheme"))),
-  Rule("8.3.1", "no path", .reset(1, .protocolError), headers(1, 4, block(without: ":path"))),
-  Rule("8.3.1", "an empty path", .reset(1, .protocolError), headers(1, 4, block(path: ""))),
-  Rule("8.3.1", "two methods", .reset(1, .protocolError), headers(1, 4, literal(":method", "POST") + block())),
-  Rule("8.3.1", "two paths", .reset(1, .protocolError), headers(1, 4, literal(":path", "/") + block())),
+  Rule("8.3.1", "missing :method", .reset(1, .protocolError), headers(1, 4, block(without: ":method"))),
+  Rule("8.3.1", "missing :scheme", .reset(1, .protocolError), headers(1, 4, block(without: ":scheme"))),
+  Rule("8.3.1", "missing :path", .reset(1, .protocolError), headers(1, 4, block(without: ":path"))),
+  Rule("8.3.1", "empty :path", .reset(1, .protocolError), headers(1, 4, block(path: ""))),
+  Rule("8.3.1", "duplicate :method", .reset(1, .protocolError), headers(1, 4, literal(":method", "POST") + block())),
+  Rule("8.3.1", "duplicate :path", .reset(1, .protocolError), headers(1, 4, literal(":path", "/") + block())),
   Rule(
-    "8.3.1", "a URL for an authority, as etcd's client has it", .answered(1),
+    "8.3.1", "URL in :authority, as etcd's client sends it", .responded(1),
     headers(1, 4, literal(":authority", "http://[::1]:2379/") + block()), data(1)),
 ]
 
@@ -277,7 +277,7 @@ private let requestRules: [Rule] = [
       switch frame.kind {
       case Kind.goAway: return .ended(code(4))
       case Kind.reset: return .reset(frame.stream, code(0))
-      case Kind.headers where frame.flags & 1 == 1: return .answered(frame.stream)
+      case Kind.headers where frame.flags & 1 == 1: return .responded(frame.stream)
       default: return nil
       }
     }
@@ -343,7 +343,7 @@ private let requestRules: [Rule] = [
     rig.receive(headers(3, 5).bytes + window(1, 40).bytes)
     let rest = frames(rig.takeOutput())
     #expect(rest.filter { $0.kind == Kind.data }.map { [Int($0.stream), $0.payload.count] } == [[1, 40], [3, 50]])
-    #expect(outcome(rest) == [.answered(1)])
+    #expect(outcome(rest) == [.responded(1)])
   }
 
   /// A client may send only as much as its window allows. Data that the server consumes is credited again.
