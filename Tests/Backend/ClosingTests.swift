@@ -156,12 +156,12 @@ struct ClosingTests {
     var reader = try database.reader()
     let child = forkProcess()
     if child == 0 {
-      var refusals: Int32 = 0
-      do { try put(database, "b") } catch DatabaseError.inUse { refusals += 1 } catch {}
-      do { _ = try Self.count(&reader) } catch DatabaseError.inUse { refusals += 1 } catch {}
-      do { try database.sync() } catch DatabaseError.inUse { refusals += 1 } catch {}
+      var rejections: Int32 = 0
+      do { try put(database, "b") } catch DatabaseError.inUse { rejections += 1 } catch {}
+      do { _ = try Self.count(&reader) } catch DatabaseError.inUse { rejections += 1 } catch {}
+      do { try database.sync() } catch DatabaseError.inUse { rejections += 1 } catch {}
       database.close()
-      _exit(refusals)
+      _exit(rejections)
     }
     var status: Int32 = 0
     waitpid(child, &status, 0)

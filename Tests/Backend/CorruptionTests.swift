@@ -94,7 +94,7 @@ struct CorruptionTests {
   /// read detects the corruption first.
   @Test(arguments: [true, false]) func editsOfACorruptLeafFail(verifiesReads: Bool) throws {
     let patient = try Patient(pageSize: 512)
-    var refusals = 0
+    var rejections = 0
     for id in patient.find(.leaf) {
       let victim = patient.copy()
       let database = try victim.open(verifiesReads: verifiesReads)
@@ -115,12 +115,12 @@ struct CorruptionTests {
           }
           Issue.record("edited damaged leaf \(id)")
         } catch DatabaseError.corrupt {
-          refusals += 1
+          rejections += 1
         }
       }
       database.close()
     }
-    #expect(refusals > 20)
+    #expect(rejections > 20)
   }
 
   /// A failed delete removes nothing, even if the corruption is in the neighbour that it tried to merge with.

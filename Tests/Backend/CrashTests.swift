@@ -125,17 +125,17 @@ struct CrashTests {
       explorer.explore(store, level: 1, operation, workload.legal)
     }
     var random = SeededGenerator(seed ^ 0xF011)
-    var refusals = 0
+    var rejections = 0
     for _ in 0..<24 where explorer.failure == nil {
       store.isFull = random.below(2) == 0
-      do { try workload.step() } catch DatabaseError.noSpace { refusals += 1 }
+      do { try workload.step() } catch DatabaseError.noSpace { rejections += 1 }
       try workload.compareAll()
       try database.expectSound()
     }
     store.observer = nil
     workload.finish()
     #expect(explorer.failure == nil && store.violations.isEmpty, "seed \(seed)")
-    #expect(refusals > 0, "seed \(seed)")
+    #expect(rejections > 0, "seed \(seed)")
   }
 
   /// The file of a killed process opens on a full disk. Reads work at once, and writes work when there is free space.

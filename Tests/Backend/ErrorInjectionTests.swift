@@ -147,7 +147,7 @@ struct ErrorInjectionTests {
     let tree = try database.write { try $0.openTree("t") }
     var entries: [[UInt8]: [UInt8]] = [:]
     store.spaceLimit = store.size
-    var refusals = 0
+    var rejections = 0
     for i in 0..<400 {
       let key: [UInt8] = [UInt8(i >> 8), UInt8(i & 255)]
       // Space runs out in two ways: inside `put` for a large value, and at publication for small ones.
@@ -157,14 +157,14 @@ struct ErrorInjectionTests {
         try database.write { for value in values { try $0.put(tree, key, value) } }
         entries[key] = values[0]
       } catch DatabaseError.noSpace {
-        refusals += 1
+        rejections += 1
         try database.withSnapshot { try $0.tree(tree).compare(entries) }
         try database.expectSound()
-        if refusals == 3 { try database.checkpoint() }
-        if refusals == 6 { store.spaceLimit = .max }
+        if rejections == 3 { try database.checkpoint() }
+        if rejections == 6 { store.spaceLimit = .max }
       }
     }
-    #expect(refusals == 6)
+    #expect(rejections == 6)
     try database.withSnapshot { try $0.tree(tree).compare(entries) }
     try database.expectSound()
     try database.checkpoint()

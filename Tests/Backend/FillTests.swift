@@ -80,28 +80,28 @@ struct FillTests {
     defer { database.close() }
     let tree = try database.write { try $0.openTree("t") }
     try database.write { batch in
-      func refuses(_ key: [UInt8]) throws {
+      func rejects(_ key: [UInt8]) throws {
         #expect(throws: DatabaseError.unsorted) { try batch.append(tree, key, [1]) }
       }
       try batch.append(tree, Self.key(10), [1])
-      try refuses(Self.key(10))
-      try refuses(Self.key(9))
+      try rejects(Self.key(10))
+      try rejects(Self.key(9))
       for i in 11..<400 {
         try batch.append(tree, Self.key(i), [UInt8](repeating: 1, count: i % 50))
-        try refuses(Self.key(i))
-        try refuses(Self.key(i - 1))
-        if i % 3 == 0 { try refuses([0]) }
+        try rejects(Self.key(i))
+        try rejects(Self.key(i - 1))
+        if i % 3 == 0 { try rejects([0]) }
       }
       // Deletions change the tree's last entry.
       #expect(try batch.delete(tree, Self.key(399)))
       try batch.append(tree, Self.key(399), [2])
       #expect(try batch.deleteRange(tree, from: Self.key(50), to: nil) == 350)
-      try refuses(Self.key(49))
+      try rejects(Self.key(49))
       try batch.append(tree, Self.key(50), [3])
       // Keys that differ late, keys outside the tree's prefix, large values.
       try batch.append(tree, Self.key(50) + [0], [4])
       try batch.append(tree, [200], [UInt8](repeating: 9, count: 3000))
-      try refuses([200])
+      try rejects([200])
       try batch.append(tree, [200, 0], [])
     }
     let (_, report) = try Self.fill(database)

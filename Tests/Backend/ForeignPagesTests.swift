@@ -47,7 +47,7 @@ struct ForeignPagesTests {
     var random = SeededGenerator(seed)
     let pageSize = seed % 4 == 3 ? 4096 : 512
     let history = try History(pageSize: pageSize)
-    var refused = 0
+    var rejected = 0
     for _ in 0..<40 {
       let store = history.moments[random.below(history.moments.count)].processCrash()
       let other = history.moments[random.below(history.moments.count)]
@@ -56,9 +56,9 @@ struct ForeignPagesTests {
         let offset = random.below(used) * pageSize
         store.damage(other.bytes(at: offset, count: pageSize), at: offset)
       }
-      do { try exercise(store, pageSize, history.values, &random) } catch is DatabaseError { refused += 1 }
+      do { try exercise(store, pageSize, history.values, &random) } catch is DatabaseError { rejected += 1 }
     }
-    #expect(refused > 0)
+    #expect(rejected > 0)
   }
 
   private func exercise(
@@ -116,7 +116,7 @@ struct ForeignPagesTests {
     defer { database.close() }
     let tree = try #require(database.tree(named: "t"))
     let newer = DatabaseError.corrupt(page: PageID(id), reason: .transaction)
-    var refused = 0
+    var rejected = 0
     try database.withSnapshot { view in
       for key in patient.entries.keys {
         // The value is compared: the optimiser frees an unused array before it has filled it.
@@ -125,11 +125,11 @@ struct ForeignPagesTests {
           #expect(value == patient.entries[key])
         } catch let error as DatabaseError {
           #expect(error == newer)
-          refused += 1
+          rejected += 1
         }
       }
     }
-    #expect(refused > 0)
+    #expect(rejected > 0)
     #expect(throws: newer) {
       try database.write { batch in for key in patient.entries.keys { try batch.put(tree, key, [1]) } }
     }
@@ -147,11 +147,11 @@ struct ForeignPagesTests {
     let database = try victim.open(verifiesReads: false)
     defer { database.close() }
     let tree = try #require(database.tree(named: "t"))
-    var refused = 0
+    var rejected = 0
     for key in patient.entries.keys.sorted(by: lexicographic) {
-      do { try database.write { try $0.put(tree, key, [1]) } } catch is DatabaseError { refused += 1 }
+      do { try database.write { try $0.put(tree, key, [1]) } } catch is DatabaseError { rejected += 1 }
     }
-    #expect(refused > 0)
+    #expect(rejected > 0)
     #expect(throws: DatabaseError.self) { try database.write { _ = try $0.deleteRange(tree, from: nil, to: nil) } }
   }
 

@@ -22,14 +22,14 @@ struct FullFileTests {
     let database = try Database.open(directory.file("db"), options)
     for i in 0..<60 { try put("k", length: 10_000, in: "\(i)", database) }
     for length in [60_000, 10_000] {
-      var refused: DatabaseError?
-      for i in 0..<1000 where refused == nil {
+      var rejected: DatabaseError?
+      for i in 0..<1000 where rejected == nil {
         do { try put("\(length)/\(i)", length: length, in: "\(i % 48)", database) } catch {
-          refused = error as? DatabaseError
+          rejected = error as? DatabaseError
         }
       }
-      guard case .noSpace = refused else {
-        Issue.record("\(String(describing: refused))")
+      guard case .noSpace = rejected else {
+        Issue.record("\(String(describing: rejected))")
         return
       }
     }

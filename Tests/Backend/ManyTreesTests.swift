@@ -10,7 +10,7 @@ private func copy(_ found: RawSpan?) -> [UInt8]? {
   if let found { found.withUnsafeBytes { [UInt8]($0) } } else { nil }
 }
 
-private func refusal(_ body: () throws -> Void) -> DatabaseError? {
+private func rejection(_ body: () throws -> Void) -> DatabaseError? {
   do { try body() } catch { return error as? DatabaseError }
   return nil
 }
@@ -88,8 +88,8 @@ struct ManyTreesTests {
             continue
           }
           if model[name] == nil, let gone = known[name] {
-            let refused = refusal { _ = try update.get([1].span.bytes, in: gone) }
-            #expect(refused == .noSuchTree(name))
+            let rejected = rejection { _ = try update.get([1].span.bytes, in: gone) }
+            #expect(rejected == .noSuchTree(name))
           }
           if model[name] == nil || known[name] == nil || random.below(5) == 0 {
             known[name] = try update.tree(name)
@@ -147,21 +147,21 @@ struct ManyTreesTests {
     try database.update { update in
       let (first, again) = (try update.dropTree("b"), try update.dropTree("b"))
       #expect(first && !again)
-      let refused = refusal { try update.put(bytes("2").span.bytes, bytes("").span.bytes, in: tree) }
-      #expect(refused == .noSuchTree("b"))
+      let rejected = rejection { try update.put(bytes("2").span.bytes, bytes("").span.bytes, in: tree) }
+      #expect(rejected == .noSuchTree("b"))
       // Takes the place of the one that is gone.
       try update.put(bytes("1").span.bytes, bytes("new").span.bytes, in: try update.tree("new"))
-      let refusedToo = refusal { _ = try update.get(bytes("1").span.bytes, in: tree) }
-      #expect(refusedToo == .noSuchTree("b"))
+      let rejectedToo = rejection { _ = try update.get(bytes("1").span.bytes, in: tree) }
+      #expect(rejectedToo == .noSuchTree("b"))
     }
     let still = try before.tree("b")
     let count = still.count
     #expect(count == 1)
     var other = try database.reader()
     let after = other.begin()
-    var refused: DatabaseError?
-    do throws(DatabaseError) { _ = try after.tree("b") } catch { refused = error }
-    #expect(refused == .noSuchTree("b"))
+    var rejected: DatabaseError?
+    do throws(DatabaseError) { _ = try after.tree("b") } catch { rejected = error }
+    #expect(rejected == .noSuchTree("b"))
     let names = try after.treeNames()
     #expect(names == ["a", "new", "c"])
   }
@@ -208,8 +208,8 @@ struct ManyTreesTests {
       for i in 0..<2000 {
         let tree = try update.tree("tree \(i)")
         for key in ["x", "y", "z"] { try update.append(bytes(key).span.bytes, bytes("\(i)").span.bytes, in: tree) }
-        let refused = refusal { try update.append(bytes("y").span.bytes, bytes("").span.bytes, in: tree) }
-        #expect(refused == .unsorted)
+        let rejected = rejection { try update.append(bytes("y").span.bytes, bytes("").span.bytes, in: tree) }
+        #expect(rejected == .unsorted)
       }
     }
     #expect(database.statistics.liveBytes < 100 * 4096)
@@ -221,8 +221,8 @@ struct ManyTreesTests {
       let count = tree.count
       #expect(value == bytes("\(i)") && count == 3)
     }
-    var refused: DatabaseError?
-    do throws(DatabaseError) { _ = try snapshot.tree("(more trees)") } catch { refused = error }
-    #expect(refused == .noSuchTree("(more trees)"))
+    var rejected: DatabaseError?
+    do throws(DatabaseError) { _ = try snapshot.tree("(more trees)") } catch { rejected = error }
+    #expect(rejected == .noSuchTree("(more trees)"))
   }
 }

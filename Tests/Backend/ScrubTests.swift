@@ -46,9 +46,9 @@ struct ScrubTests {
       var none = limit
       none.rlim_cur = 0
       setrlimit(resource, &none)
-      let refused = Result { try Scrubber(database) }
+      let rejected = Result { try Scrubber(database) }
       setrlimit(resource, &limit)
-      #expect(throws: DatabaseError.self) { _ = try refused.get() }
+      #expect(throws: DatabaseError.self) { _ = try rejected.get() }
     }
     #expect(pass(try Scrubber(database)).damage == [])
   }

@@ -8,7 +8,7 @@ import Testing
 
   private func word(_ text: String) throws -> String { try check(text).word }
 
-  private func refusal(_ text: String) -> HistoryError? {
+  private func rejection(_ text: String) -> HistoryError? {
     do {
       let verdict = try check(text)
       Issue.record("read as a history that is \(verdict.word)")
@@ -42,9 +42,9 @@ import Testing
       "1 :ok :read 1")
     #expect(try word(late) == "linearizable")
     #expect(try word(late + log("1 :invoke :read nil", "1 :ok :read nil")) == "not-linearizable")
-    let refused = log("0 :invoke :write 1", "0 :ok :write 1", "0 :invoke :cas [1 2]", "0 :fail :cas [1 2]")
-    #expect(try word(refused) == "not-linearizable")
-    #expect(try word(refused.replacing(":fail :cas [1 2]", with: ":fail :cas :timed-out")) == "linearizable")
+    let rejected = log("0 :invoke :write 1", "0 :ok :write 1", "0 :invoke :cas [1 2]", "0 :fail :cas [1 2]")
+    #expect(try word(rejected) == "not-linearizable")
+    #expect(try word(rejected.replacing(":fail :cas [1 2]", with: ":fail :cas :timed-out")) == "linearizable")
   }
 
   @Test func malformedJepsenLogsReportLineAndReason() {
@@ -63,7 +63,7 @@ import Testing
       ("INFO  jepsen.util - 0 :invoke :write 1\nINFO  jepsen.util - 0 :maybe :write 1", 2, "unknown event type"),
     ]
     for (text, line, reason) in cases {
-      let error = refusal(text)
+      let error = rejection(text)
       #expect(error?.line == line && error?.reason.contains(reason) == true, "\(text): \(String(describing: error))")
     }
   }
@@ -75,7 +75,7 @@ import Testing
       {:type :invoke :f :put :value "a\"\\\n\x41" :key "k" :process 0}
       {:process 0, :type :ok, :f :put, :key "k", :value "a\"\\\n\u"}
       """#
-    #expect(refusal(text)?.line == 2)
+    #expect(rejection(text)?.line == 2)
     let good = text.replacing(#"\n\u"#, with: #"\nA"#)
     #expect(try word(good) == "linearizable")
   }
@@ -97,7 +97,7 @@ import Testing
       (begin + "[1 2]", 2, "not a map"),
     ]
     for (text, line, reason) in cases {
-      let error = refusal(text)
+      let error = rejection(text)
       #expect(
         error?.line == line && error?.reason.contains(reason) == true,
         "\(text.prefix(80)): \(String(describing: error))")
@@ -126,15 +126,15 @@ import Testing
       ),
     ]
     for (text, line, reason) in cases {
-      let error = refusal(text)
+      let error = rejection(text)
       #expect(error?.line == line && error?.reason.contains(reason) == true, "\(text): \(String(describing: error))")
     }
   }
 
   @Test func inputThatIsNoHistoryIsRejected() throws {
-    #expect(refusal("")?.reason == "the file is empty")
-    #expect(refusal("\n \n\t\n")?.reason == "the file is empty")
-    #expect(refusal("\nhello\n")?.line == 2)
+    #expect(rejection("")?.reason == "the file is empty")
+    #expect(rejection("\n \n\t\n")?.reason == "the file is empty")
+    #expect(rejection("\nhello\n")?.line == 2)
     let binary = (0..<4096).map { UInt8(truncatingIfNeeded: $0 &* 167) }
     #expect(throws: HistoryError.self) { try HistoryChecker.check(binary) }
     #expect(throws: HistoryError.self) { try HistoryFile.read("/nonexistent/file") }
@@ -148,7 +148,7 @@ import Testing
   /// time. They never trap.
   @Test func corruptHistoriesGiveAVerdictOrAnError() {
     let telling = Array("0123456789 {}[]\":-\\".utf8)
-    var refused = 0
+    var rejected = 0
     var judged = 0
     for seed in seeds(6000) {
       var random = SeededGenerator(seed)
@@ -166,10 +166,10 @@ import Testing
       do {
         _ = try HistoryChecker.check(bytes, Limits(seconds: 5))
         judged += 1
-      } catch { refused += 1 }
+      } catch { rejected += 1 }
     }
-    print("damaged histories: \(refused) refused, \(judged) judged")
-    if refused + judged > 100 { #expect(refused > 0 && judged > 0) }
+    print("damaged histories: \(rejected) refused, \(judged) judged")
+    if rejected + judged > 100 { #expect(rejected > 0 && judged > 0) }
   }
 
   private static func sample(_ random: inout SeededGenerator) -> String {

@@ -43,7 +43,7 @@ struct StoreSpecification: Specification {
   mutating func apply(_ operation: Operation, start: Int, wanted: String?) -> (answer: String, notBefore: Int)? {
     switch operation {
     case .action(let action, let previous):
-      if let refusal = refusal([action]) { return (refusal, 0) }
+      if let rejection = rejection([action]) { return (rejection, 0) }
       let result = perform([action])[0]
       return (":type :ok, :revision \(revision), " + Self.text(result, previous), 0)
     case .rangeAt(let at):
@@ -59,7 +59,7 @@ struct StoreSpecification: Specification {
     case .transaction(let target, let key, let sign, let operand, let then, let otherwise):
       let succeeded = holds(target, key, sign, operand)
       let actions = succeeded ? then : otherwise
-      if let refusal = refusal(actions) { return (refusal, 0) }
+      if let rejection = rejection(actions) { return (rejection, 0) }
       let results = perform(actions).map(Self.result).joined(separator: " ")
       return (":type :ok, :revision \(revision), :succeeded \(succeeded), :results [\(results)]", 0)
     case .compact(let at):
@@ -143,7 +143,7 @@ struct StoreSpecification: Specification {
       .sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
   }
 
-  private func refusal(_ actions: [Action]) -> String? {
+  private func rejection(_ actions: [Action]) -> String? {
     for case .put(_, _, let lease) in actions where lease != 0 && leases[lease] == nil {
       return ":type :fail, :error :lease-not-found"
     }

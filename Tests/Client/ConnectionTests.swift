@@ -27,9 +27,9 @@ private var soon: Instant { Instant.now + .seconds(20) }
     try connection.flush(deadline: soon)
     #expect(connection.sentBytes == connection.submittedBytes)
     while !streams.isEmpty {
-      let answer = try connection.receive(deadline: soon)
-      #expect(answer.code == .ok && answer.isEndOfStream)
-      #expect(streams.remove(answer.stream) != nil)
+      let response = try connection.receive(deadline: soon)
+      #expect(response.code == .ok && response.isEndOfStream)
+      #expect(streams.remove(response.stream) != nil)
     }
     #expect(connection.inFlight == 0)
     #expect(server.contents.count == 2_000)
@@ -81,9 +81,9 @@ private var soon: Instant { Instant.now + .seconds(20) }
     try connection.flush(deadline: soon)
     var bytes = 0
     for _ in 0..<48 {
-      let answer = try connection.receive(deadline: soon)
-      if answer.rawMethod == Method.range.rawValue {
-        bytes += try RangeResponse(answer.body).kvs.reduce(0) { $0 + $1.value.count }
+      let response = try connection.receive(deadline: soon)
+      if response.rawMethod == Method.range.rawValue {
+        bytes += try RangeResponse(response.body).kvs.reduce(0) { $0 + $1.value.count }
       }
     }
     #expect(bytes == 24 << 20)
@@ -103,8 +103,8 @@ private var soon: Instant { Instant.now + .seconds(20) }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
     let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
     let stream = connection.submit(.txn, encoded: nothing)
-    let answer = try connection.receive(deadline: soon)
-    #expect(answer.stream == stream && answer.code == .unimplemented)
+    let response = try connection.receive(deadline: soon)
+    #expect(response.stream == stream && response.code == .unimplemented)
     _ = submitPut(connection, "a", [1])
     #expect(try connection.receive(deadline: soon).code == .ok)
   }

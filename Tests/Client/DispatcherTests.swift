@@ -252,10 +252,10 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     let (alive, dead) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()
-    let answers = makeClient([alive, dead]).callAll(.status)
-    #expect(try StatusResponse(answers[0].result.get()).raftIndex == 23)
-    guard case .failure(.unreachable) = answers[1].result else {
-      Issue.record("\(answers[1].result)")
+    let responses = makeClient([alive, dead]).callAll(.status)
+    #expect(try StatusResponse(responses[0].result.get()).raftIndex == 23)
+    guard case .failure(.unreachable) = responses[1].result else {
+      Issue.record("\(responses[1].result)")
       return
     }
   }

@@ -52,8 +52,8 @@ private let put = PutRequest(key: [1], value: [2])
     let client = makeClient(servers, Credentials(user: "ann", password: "wrong"))
     let start = Instant.now
     for _ in 0..<2 { #expect(throws: ClientError.server(.authenticationFailed)) { try client.put(put) } }
-    for answer in client.callAll(.status) {
-      #expect(throws: ClientError.server(.authenticationFailed)) { try answer.result.get() }
+    for response in client.callAll(.status) {
+      #expect(throws: ClientError.server(.authenticationFailed)) { try response.result.get() }
     }
     #expect(Instant.now - start < .seconds(10), "a rejection does not wait for the dial timeout")
     #expect(servers.allSatisfy { $0.contents.isEmpty })
@@ -135,15 +135,15 @@ private let put = PutRequest(key: [1], value: [2])
       let reason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
       server.onRequest { [watches = Counter()] request in
         guard request.method == .watch else { return .serve }
-        var answer = WatchResponse()
-        answer.created = true
-        answer.header.revision = 7
+        var response = WatchResponse()
+        response.created = true
+        response.header.revision = 7
         if watches.next() == 1 {
-          answer.canceled = true
-          answer.watchID = -1
-          answer.cancelReason = reason
+          response.canceled = true
+          response.watchID = -1
+          response.cancelReason = reason
         }
-        return .raw(frame(answer, request.stream))
+        return .raw(frame(response, request.stream))
       }
       let client = makeClient([server])
       let session = WatchSession(client.dispatcher)

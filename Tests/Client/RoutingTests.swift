@@ -83,13 +83,13 @@ extension FakeServer {
   }
 
   @Test func aRequestRejectedByALearnerIsRetriedOnAnotherMember() throws {
-    let refusal = StatusError.notForLearners
+    let rejection = StatusError.notForLearners
     for server in servers[..<2] {
-      server.onRequest { $0.method == .status ? .serve : .fail(refusal.code, refusal.message) }
+      server.onRequest { $0.method == .status ? .serve : .fail(rejection.code, rejection.message) }
     }
     _ = try makeClient().put(put)
     #expect(servers.map { $0.count(.put) } == [1, 1, 1])
-    #expect(throws: ClientError.server(refusal)) { try makeClient(of: 2).put(put) }
+    #expect(throws: ClientError.server(rejection)) { try makeClient(of: 2).put(put) }
     servers[2].withUsers { $0.ask(for: ["ann": "secret"]) }
     let identity = ClientIdentity(Credentials(user: "ann", password: "secret"))
     _ = try BlockingClient(servers.map { $0.endpoint.called(by: identity) }, options: options).put(put)

@@ -98,7 +98,7 @@ import Testing
     .success([10, 2, 24, UInt8(revision)])
   }
 
-  private func refusal(_ error: MVCCError) -> Result<[UInt8], StatusError> { .failure(StatusError(error)) }
+  private func rejection(_ error: MVCCError) -> Result<[UInt8], StatusError> { .failure(StatusError(error)) }
 
   @Test func theStoreOracleAcceptsOnlyThePredictedResponses() throws {
     var oracle = StoreOracle()
@@ -110,25 +110,25 @@ import Testing
     try oracle.apply(put(1), at: 2, response: answer(9))
     #expect(fails { try oracle.apply(put(1), at: 3, response: answer(2)) })
     #expect(fails { try oracle.apply(put(2, lease: 5), at: 4, response: answer(4)) })
-    try oracle.apply(put(2, lease: 5), at: 5, response: refusal(.leaseNotFound))
+    try oracle.apply(put(2, lease: 5), at: 5, response: rejection(.leaseNotFound))
     try oracle.apply(ClusterCommand(id: 1, kind: .grant(lease: 5, ttl: 1)), at: 6, response: answer(3))
-    #expect(fails { try oracle.apply(put(2, lease: 5), at: 7, response: refusal(.leaseNotFound)) })
+    #expect(fails { try oracle.apply(put(2, lease: 5), at: 7, response: rejection(.leaseNotFound)) })
     try oracle.apply(put(1, lease: 5), at: 8, response: answer(5))
     try oracle.apply(ClusterCommand(id: 1, kind: .revoke(lease: 5)), at: 9, response: answer(6))
     let ended = oracle.events(after: 5, through: 6)
     #expect(ended.map(\.kv.key) == [[1], [2]] && ended.allSatisfy { $0.kind == .delete && $0.prevKV?.lease == 5 })
     #expect(oracle.events(after: 0, through: 100).count == 6 && oracle.events(after: 6, through: 6).isEmpty)
     try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 10, response: answer(6))
-    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 11, response: refusal(.compacted))
-    try oracle.apply(ClusterCommand(id: 1, kind: .compact(7)), at: 12, response: refusal(.futureRevision))
+    try oracle.apply(ClusterCommand(id: 1, kind: .compact(4)), at: 11, response: rejection(.compacted))
+    try oracle.apply(ClusterCommand(id: 1, kind: .compact(7)), at: 12, response: rejection(.futureRevision))
     try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 13, response: answer(6))
   }
   /// An alarm rejects requests that need space, until every member's alarm is disarmed.
   @Test func theStoreOracleExpectsPutsToFailUnderNoSpace() throws {
     var oracle = StoreOracle()
     let put = ClusterCommand(id: 1, key: [1], kind: .put(value: [9]))
-    try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, response: refusal(.noSpace))
-    try oracle.apply(put, at: 3, response: refusal(.noSpace))
+    try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, response: rejection(.noSpace))
+    try oracle.apply(put, at: 3, response: rejection(.noSpace))
     #expect(fails { try oracle.apply(put, at: 4, response: answer(2)) })
     try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 5, response: answer(1))
     try oracle.apply(ClusterCommand(id: 1, kind: .disarm(member: 2)), at: 6, response: answer(1))

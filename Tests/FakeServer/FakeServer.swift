@@ -158,11 +158,11 @@ package final class FakeServer: @unchecked Sendable {
   private func acceptAll() {
     while true {
       let connection = accept(listener, nil, nil)
-      let isRefused = locked {
+      let isRejected = locked {
         if connection >= 0 { connections.append(connection) }
         return isStopped || connection < 0
       }
-      if isRefused {
+      if isRejected {
         if connection >= 0 { shutdown(connection, Int32(SHUT_RDWR)) }
         return
       }
@@ -193,15 +193,15 @@ package final class FakeServer: @unchecked Sendable {
         send(connection, greeting ?? frame { Hello().appendFrame(to: &$0) })
         if greeting != nil { return }
       }
-      guard answerAll(&received, &held, &token, connection) else { return }
+      guard respondToAll(&received, &held, &token, connection) else { return }
     }
   }
 
   /// Responds to the complete frames in `received` and removes them. Returns false if the connection must close.
-  private func answerAll(
+  private func respondToAll(
     _ received: inout [UInt8], _ held: inout [[UInt8]], _ token: inout String, _ connection: Int32
   ) -> Bool {
-    var answers: [UInt8] = []
+    var responses: [UInt8] = []
     var goesOn = true
     let consumed = received.withUnsafeBytes { bytes in
       var parser = FrameParser(bytes, side: .server, bodyLimit: FrameLimits.requestBodyBytes)
@@ -211,34 +211,34 @@ package final class FakeServer: @unchecked Sendable {
           if request.header.method == .cancel { continue }
           if request.header.method == .credential { token = (try? CredentialRequest(request.body).token) ?? "" }
           let reaction = note(request)
-          if let refusal = refusal(request, token) {
-            answers += frame {
+          if let rejection = rejection(request, token) {
+            responses += frame {
               $0.appendErrorFrame(
-                rawMethod: request.header.rawMethod, stream: request.header.stream, code: refusal.code,
-                message: refusal.message)
+                rawMethod: request.header.rawMethod, stream: request.header.stream, code: rejection.code,
+                message: rejection.message)
             }
             continue
           }
           switch reaction {
-          case .serve: answers += answer(request)
+          case .serve: responses += response(request)
           case .fail(let code, let message):
-            answers += frame {
+            responses += frame {
               $0.appendErrorFrame(
                 rawMethod: request.header.rawMethod, stream: request.header.stream, code: code, message: message)
             }
           case .ignore: break
           case .hangUp: goesOn = false
           case .reverse(let count):
-            held.append(answer(request))
+            held.append(response(request))
             if held.count == count {
-              answers += held.reversed().flatMap { $0 }
+              responses += held.reversed().flatMap { $0 }
               held = []
             }
-          case .raw(let bytes): answers += bytes
+          case .raw(let bytes): responses += bytes
           }
         }
       } catch {
-        answers += frame {
+        responses += frame {
           $0.appendErrorFrame(rawMethod: 0, stream: 0, code: error.code, message: error.description)
         }
         goesOn = false
@@ -246,12 +246,12 @@ package final class FakeServer: @unchecked Sendable {
       return parser.consumed
     }
     received.removeFirst(consumed)
-    send(connection, answers)
+    send(connection, responses)
     return goesOn
   }
 
   /// The error for a request with this token, which may be empty. Nil if the request is accepted.
-  private func refusal(_ request: Frame, _ token: String) -> StatusError? {
+  private func rejection(_ request: Frame, _ token: String) -> StatusError? {
     locked {
       do throws(StatusError) {
         try users.check(token, for: request.header.method)
@@ -316,12 +316,12 @@ package final class FakeServer: @unchecked Sendable {
     }
   }
 
-  private func answer(_ request: Frame) -> [UInt8] {
+  private func response(_ request: Frame) -> [UInt8] {
     if request.header.method == .rangeStream { return pieces(request) }
     return frame { out in
       let at = out.openFrame()
       do throws(StatusError) {
-        try locked { () throws(StatusError) in try appendAnswer(request, &out) }
+        try locked { () throws(StatusError) in try appendResponse(request, &out) }
         out.closeFrame(
           at: at, rawMethod: request.header.rawMethod, flags: FrameFlags.response | FrameFlags.endOfStream,
           stream: request.header.stream, status: 0)
@@ -340,9 +340,9 @@ package final class FakeServer: @unchecked Sendable {
     ResponseHeader(clusterID: 0xC1, memberID: 0x11, revision: revision, raftTerm: 2)
   }
 
-  private func appendAnswer(_ request: Frame, _ out: inout OutBuffer) throws(StatusError) {
+  private func appendResponse(_ request: Frame, _ out: inout OutBuffer) throws(StatusError) {
     do {
-      if try users.answer(request, header, &out) { return }
+      if try users.respond(request, header, &out) { return }
       switch request.header.method {
       case .range: try range(try RangeRequestView(request.body)).encode(to: &out)
       case .put: try put(try PutRequestView(request.body)).encode(to: &out)
@@ -350,20 +350,20 @@ package final class FakeServer: @unchecked Sendable {
       case .status: status().encode(to: &out)
       case .health: break
       case .alarm:
-        var answer = AlarmResponse()
-        answer.header = header
-        answer.alarms = alarms
+        var response = AlarmResponse()
+        response.header = header
+        response.alarms = alarms
         let view = try AlarmRequest(request.body)
-        if view.rawAction != 0 { answer.alarms.removeAll { $0 != view.member } }
-        answer.encode(to: &out)
+        if view.rawAction != 0 { response.alarms.removeAll { $0 != view.member } }
+        response.encode(to: &out)
       case .hash, .hashKV:
         let view = try HashKVRequest(request.body)
         if view.revision > revision { throw StatusError.futureRevision }
-        var answer = HashResponse()
-        answer.header = header
-        answer.hash = 3_593_804_405
-        answer.hashRevision = view.revision == 0 ? revision : view.revision
-        answer.encode(to: &out)
+        var response = HashResponse()
+        response.header = header
+        response.hash = 3_593_804_405
+        response.hashRevision = view.revision == 0 ? revision : view.revision
+        response.encode(to: &out)
       case .memberList, .memberUpdate: members().encode(to: &out)
       case .memberAdd, .memberRemove, .memberPromote: throw StatusError.memberNotFound
       case .defragment: break
@@ -380,8 +380,8 @@ package final class FakeServer: @unchecked Sendable {
   }
 
   private func members() -> MemberResponse {
-    var answer = MemberResponse()
-    answer.header = ResponseHeader(clusterID: 0xC1, memberID: 0x11, raftTerm: 2)
+    var response = MemberResponse()
+    response.header = ResponseHeader(clusterID: 0xC1, memberID: 0x11, raftTerm: 2)
     var one = Member()
     one.id = 0x11
     one.name = "default"
@@ -391,8 +391,8 @@ package final class FakeServer: @unchecked Sendable {
     other.id = 0xF1
     other.peerURLs = ["http://127.0.0.1:2381"]
     other.isLearner = true
-    answer.members = listed ?? [one, other]
-    return answer
+    response.members = listed ?? [one, other]
+    return response
   }
 
   private func keys(_ key: UnsafeRawBufferPointer, _ end: UnsafeRawBufferPointer) throws(StatusError) -> [[UInt8]] {

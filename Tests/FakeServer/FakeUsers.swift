@@ -42,7 +42,7 @@ package struct FakeUsers {
   }
 
   /// Returns false if the request is not an auth request.
-  mutating func answer(
+  mutating func respond(
     _ request: Frame, _ header: ResponseHeader, _ out: inout OutBuffer
   ) throws(any Error) -> Bool {
     let body = request.body
@@ -52,19 +52,19 @@ package struct FakeUsers {
       try logIn(try AuthenticateRequest(body), header).encode(to: &out)
       return true
     case .authStatus:
-      var answer = AuthStatusResponse()
-      (answer.header, answer.enabled, answer.authRevision) = (header, areAskedFor, revision)
-      answer.encode(to: &out)
+      var response = AuthStatusResponse()
+      (response.header, response.enabled, response.authRevision) = (header, areAskedFor, revision)
+      response.encode(to: &out)
       return true
     case .userGet: names(Array(try user(AuthNameRequest(body).name).roles), header, &out)
     case .userList: names(Array(users.keys), header, &out)
     case .roleList: names(Array(roles.keys), header, &out)
     case .roleGet:
-      var answer = RoleGetResponse()
-      answer.header = header
+      var response = RoleGetResponse()
+      response.header = header
       guard let role = roles[try AuthNameRequest(body).name] else { throw StatusError.roleNotFound }
-      answer.permissions = role
-      answer.encode(to: &out)
+      response.permissions = role
+      response.encode(to: &out)
     default:
       guard try change(request.header.method, body) else { return false }
       revision += 1
@@ -81,17 +81,17 @@ package struct FakeUsers {
     guard let password = users[request.name]?.password, password == request.password else {
       throw .authenticationFailed
     }
-    var answer = AuthenticateResponse()
-    answer.header = header
-    answer.token = "token.\(logins)"
-    tokens[answer.token] = request.name
-    return answer
+    var response = AuthenticateResponse()
+    response.header = header
+    response.token = "token.\(logins)"
+    tokens[response.token] = request.name
+    return response
   }
 
   private func names(_ names: [String], _ header: ResponseHeader, _ out: inout OutBuffer) {
-    var answer = AuthNamesResponse()
-    (answer.header, answer.names) = (header, names.sorted())
-    answer.encode(to: &out)
+    var response = AuthNamesResponse()
+    (response.header, response.names) = (header, names.sorted())
+    response.encode(to: &out)
   }
 
   private func user(_ name: String) throws(StatusError) -> User {

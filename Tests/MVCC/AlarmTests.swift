@@ -69,7 +69,7 @@ extension Fixture {
     #expect(try fixture.range(RangeSpec(key: [1])).revision == 1)
   }
 
-  private func refuses(_ error: MVCCError, _ body: () throws -> Void) {
+  private func rejects(_ error: MVCCError, _ body: () throws -> Void) {
     #expect(throws: error, performing: body)
   }
 
@@ -82,15 +82,15 @@ extension Fixture {
     _ = try fixture.put([2], [1], lease: 5)
     _ = try fixture.raise(noSpace)
     try fixture.reopen()
-    refuses(.noSpace) { _ = try fixture.put([1], [2]) }
-    refuses(.noSpace) { _ = try fixture.put([9], [], ignoreValue: true) }
-    refuses(.keyNotProvided) { _ = try fixture.put([], [2]) }
-    refuses(.noSpace) { _ = try fixture.grant(6, ttl: 10) }
-    refuses(.noSpace) { _ = try fixture.grant(5, ttl: 10) }
+    rejects(.noSpace) { _ = try fixture.put([1], [2]) }
+    rejects(.noSpace) { _ = try fixture.put([9], [], ignoreValue: true) }
+    rejects(.keyNotProvided) { _ = try fixture.put([], [2]) }
+    rejects(.noSpace) { _ = try fixture.grant(6, ttl: 10) }
+    rejects(.noSpace) { _ = try fixture.grant(5, ttl: 10) }
     let put = OperationSpec.put(PutSpec(key: [1]))
-    refuses(.noSpace) { _ = try fixture.txn(TxnSpec(success: [put])) }
-    refuses(.noSpace) { _ = try fixture.txn(TxnSpec(failure: [put])) }
-    refuses(.noSpace) { _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(failure: [put]))])) }
+    rejects(.noSpace) { _ = try fixture.txn(TxnSpec(success: [put])) }
+    rejects(.noSpace) { _ = try fixture.txn(TxnSpec(failure: [put])) }
+    rejects(.noSpace) { _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(failure: [put]))])) }
     _ = try fixture.txn(TxnSpec(success: [.range(RangeSpec(key: [1]))], failure: [.delete(DeleteSpec(key: [3]))]))
     #expect(try fixture.txn(TxnSpec(success: [.delete(DeleteSpec(key: [1]))])).revision == 4)
     #expect(try fixture.revoke(5) == 5)
@@ -112,17 +112,17 @@ extension Fixture {
     _ = try fixture.grant(5, ttl: 10)
     _ = try fixture.raise(noSpace)
     _ = try fixture.raise(corrupt)
-    refuses(.corruptCluster) { _ = try fixture.put([1], [2]) }
-    refuses(.corruptCluster) { _ = try fixture.delete([1]) }
-    refuses(.corruptCluster) { _ = try fixture.compact(2) }
-    refuses(.corruptCluster) { _ = try fixture.grant(6, ttl: 10) }
-    refuses(.corruptCluster) { _ = try fixture.revoke(5) }
-    refuses(.corruptCluster) { _ = try fixture.txn(TxnSpec(success: [.delete(DeleteSpec(key: [1]))])) }
+    rejects(.corruptCluster) { _ = try fixture.put([1], [2]) }
+    rejects(.corruptCluster) { _ = try fixture.delete([1]) }
+    rejects(.corruptCluster) { _ = try fixture.compact(2) }
+    rejects(.corruptCluster) { _ = try fixture.grant(6, ttl: 10) }
+    rejects(.corruptCluster) { _ = try fixture.revoke(5) }
+    rejects(.corruptCluster) { _ = try fixture.txn(TxnSpec(success: [.delete(DeleteSpec(key: [1]))])) }
     #expect(try fixture.get([1])?.value == [1])
     #expect(MVCCError.corruptCluster.statusCode == .dataLoss)
     #expect(MVCCError.corruptCluster.message == "etcdserver: corrupt cluster")
     _ = try fixture.lower(corrupt)
-    refuses(.noSpace) { _ = try fixture.put([1], [2]) }
+    rejects(.noSpace) { _ = try fixture.put([1], [2]) }
     #expect(try fixture.delete([1]).deleted == 1)
   }
 
@@ -131,10 +131,10 @@ extension Fixture {
     let fixture = try Fixture()
     let put = Fixture.put([1], [1], 0, false, false, false)
     let answers = try fixture.commit([put, Fixture.raise(noSpace), put, Fixture.lower(noSpace), put])
-    let refused = answers.map { answer in
+    let rejected = answers.map { answer in
       if case .failure(let error) = answer { error == .noSpace } else { false }
     }
-    #expect(refused == [false, false, true, false, false])
+    #expect(rejected == [false, false, true, false, false])
     #expect(try fixture.get([1])?.version == 2)
   }
 

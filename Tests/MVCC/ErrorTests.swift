@@ -137,7 +137,7 @@ import Testing
     let fixture = try Fixture()
     for i in 0..<40 { _ = try fixture.put(Bytes("k\(i % 4)".utf8), Bytes(repeating: 5, count: i)) }
     _ = try fixture.delete(Bytes("k0".utf8))
-    var refused = 0
+    var rejected = 0
     for _ in 0..<3000 {
       let tree = [fixture.store.current, fixture.store.graveyard, fixture.store.log].randomElement(using: &generator)
       let target = try #require(tree)
@@ -167,14 +167,14 @@ import Testing
         do {
           _ = try fixture.range(RangeSpec(key: [0], end: [0], revision: revision, target: .value))
         } catch let error as MVCCError {
-          if error.statusCode == .dataLoss { refused += 1 } else { Issue.record("\(error)") }
+          if error.statusCode == .dataLoss { rejected += 1 } else { Issue.record("\(error)") }
         } catch is WireError {
           // A changed byte inside a value's own fields is not this layer's to detect: the pages' checksums do that.
         }
       }
       try replace(fixture, target, name, original)
     }
-    #expect(refused > 500)
+    #expect(rejected > 500)
   }
 
   private func replace(_ fixture: Fixture, _ tree: TreeID, _ name: Bytes, _ value: Bytes) throws {

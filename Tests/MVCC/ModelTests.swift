@@ -203,7 +203,7 @@ import Testing
     let fixture = try Fixture(inParts: seed % 2 == 0)
     var naive = NaiveStore()
     var done = 0
-    var (succeeded, refused) = (0, 0)
+    var (succeeded, rejected) = (0, 0)
     var captured: UInt64 = 1
     while done < operations {
       // One commit of a few commands, then ranges on the new snapshot.
@@ -231,7 +231,7 @@ import Testing
         let got = try outcome { try fixture.txn(spec, operationsMax: 7) }
         let want = try outcome { try naive.txn(spec, operationsMax: 7, keyLimit: fixture.store.keyLimit) }
         if got != want { try #require(Bool(false), "seed \(seed), after \(done): \(spec): \(got), not \(want)") }
-        if case .success = got { succeeded += 1 } else { refused += 1 }
+        if case .success = got { succeeded += 1 } else { rejected += 1 }
         done += 1
       }
       done += commands.count
@@ -282,7 +282,7 @@ import Testing
       if got != want { try #require(Bool(false), "seed \(seed), at the end: \(spec): \(got) instead of \(want)") }
     }
     // A workload would prove little if all or none of its transactions were rejected.
-    #expect(succeeded * 4 > refused && refused * 50 > succeeded, "\(succeeded) transactions, \(refused) refused")
+    #expect(succeeded * 4 > rejected && rejected * 50 > succeeded, "\(succeeded) transactions, \(rejected) refused")
   }
 
   @Test(arguments: [3, 40, 400], seeds(3))

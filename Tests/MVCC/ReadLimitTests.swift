@@ -170,14 +170,14 @@ import Testing
     let arena = Arena()
     var out = OutBuffer()
     defer { out.free() }
-    for (spec, refusal) in ReadLimitTests.large {
+    for (spec, rejection) in ReadLimitTests.large {
       let transaction = arena.transaction(spec)
       try fixture.database.write { batch in
         try writer.begin(batch)
         writer.rules = rules
         let before = writer.revision
         if rules == .version3 {
-          #expect(throws: refusal) { try writer.transaction(batch, transaction, term: 7, into: &out) }
+          #expect(throws: rejection) { try writer.transaction(batch, transaction, term: 7, into: &out) }
           #expect(writer.revision == before && out.count == 0)
         } else {
           try writer.transaction(batch, transaction, term: 7, into: &out)
@@ -206,7 +206,7 @@ import Testing
       TxnSpec(success: [ReadLimitTests.put, .range(RangeSpec(key: [0], end: [0], revision: 78, countOnly: true))]),
     ]
     for spec in specs {
-      var refused = 0
+      var rejected = 0
       for records in 1...200 {
         let outcomes = try members.map { member in
           var limits = ReadLimits()
@@ -228,9 +228,9 @@ import Testing
           }
         }
         #expect(outcomes[0] == outcomes[1], "\(records) records")
-        if outcomes[0] != nil { refused += 1 }
+        if outcomes[0] != nil { rejected += 1 }
       }
-      #expect(refused > 20 && refused < 200)
+      #expect(rejected > 20 && rejected < 200)
     }
   }
 }

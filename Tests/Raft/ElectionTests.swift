@@ -135,7 +135,7 @@ import Testing
   }
 
   @Test func invalidOptionsAreRejected() {
-    func refused(_ configure: (inout RaftOptions) -> Void) -> Bool {
+    func rejected(_ configure: (inout RaftOptions) -> Void) -> Bool {
       var options = RaftOptions(id: 1, storage: MemoryStorage())
       configure(&options)
       do {
@@ -143,14 +143,14 @@ import Testing
         return false
       } catch RaftError.badOptions { return true } catch { return false }
     }
-    #expect(refused { $0.id = Node.none })
-    #expect(refused { $0.id = Node.applyThread })
-    #expect(refused { $0.heartbeatTicks = 0 })
-    #expect(refused { $0.electionTicks = 1 })
-    #expect(refused { $0.inflightMessagesMax = 0 })
-    #expect(refused { $0.inflightBytesMax = 1 })
-    #expect(refused { $0.readMode = .leaseBased })
-    #expect(!refused { _ in })
+    #expect(rejected { $0.id = Node.none })
+    #expect(rejected { $0.id = Node.applyThread })
+    #expect(rejected { $0.heartbeatTicks = 0 })
+    #expect(rejected { $0.electionTicks = 1 })
+    #expect(rejected { $0.inflightMessagesMax = 0 })
+    #expect(rejected { $0.inflightBytesMax = 1 })
+    #expect(rejected { $0.readMode = .leaseBased })
+    #expect(!rejected { _ in })
   }
 
   @Test func inconsistentStoredStateIsRejected() throws {

@@ -48,9 +48,9 @@ import Testing
     // The leader probes at most once a term.
     var (leader, disk) = try makeRaft(terms: [1, 3, 3, 3, 5, 5])
     try elect(&leader, disk, commits: false)
-    let refusal = Message(
+    let rejection = Message(
       .appendResponse, to: 1, from: 2, term: 6, logTerm: 2, index: 6, reject: true, rejectHint: 5)
-    try leader.step(refusal)
+    try leader.step(rejection)
     #expect(leader.progress[2]?.next == 2 && leader.progress[2]?.match == 0)
   }
 

@@ -155,7 +155,7 @@ private func samples(_ rpc: RPC) -> [Sample] {
   }
 }
 
-private func isRefused(_ text: String) -> Bool {
+private func isRejected(_ text: String) -> Bool {
   text.contains("permission denied") || text.contains("user name is empty") || text.contains("invalid auth token")
 }
 
@@ -205,9 +205,9 @@ private final class GuardedServer {
     let fields = tokens[who].map { [who == .root ? ("authorization", "Bearer \($0)") : ("token", $0)] } ?? []
     let lasts = rpc == .watch || rpc == .observe || rpc == .healthWatch
     let stream = try socket.open(rpc.path, body, fields, isEnd: !lasts)
-    if lasts { _ = try socket.messages(stream, 1) } else { _ = try socket.answer(stream) }
-    let answer = socket.answers[stream] ?? GRPCAnswer()
-    return answer.text + answer.messages.prefix(2).map { String(decoding: $0, as: UTF8.self) }.joined()
+    if lasts { _ = try socket.messages(stream, 1) } else { _ = try socket.response(stream) }
+    let response = socket.responses[stream] ?? GRPCResponse()
+    return response.text + response.messages.prefix(2).map { String(decoding: $0, as: UTF8.self) }.joined()
   }
 
   func json(_ rpc: RPC, _ body: [UInt8], _ who: Who) throws -> String? {
@@ -240,7 +240,7 @@ private final class GuardedServer {
             count += 1
             // An alarm rejects some writes before they are authorized at apply.
             let isAlarm = alarm != .none && text.contains(alarm == .noSpace ? "space exceeded" : "corrupt cluster")
-            let isDone = !isRefused(text) && !(isAlarm && !sample.allowed.contains(who))
+            let isDone = !isRejected(text) && !(isAlarm && !sample.allowed.contains(who))
             #expect(isDone == sample.allowed.contains(who), "\(rpc) \(number) of \(who) by \(way): \(text.prefix(200))")
           }
         }

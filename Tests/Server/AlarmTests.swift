@@ -13,11 +13,11 @@ import Testing
 
 extension RunningNode {
   /// Returns the response, whether it is immediate or comes through the log.
-  func alarm(_ action: AlarmRequest.Action, _ member: AlarmMember = AlarmMember()) throws -> NodeAnswer {
+  func alarm(_ action: AlarmRequest.Action, _ member: AlarmMember = AlarmMember()) throws -> NodeResponse {
     try alarm(AlarmRequest(action, member).encoded())
   }
 
-  func alarm(_ body: Bytes) throws -> NodeAnswer {
+  func alarm(_ body: Bytes) throws -> NodeResponse {
     let address = sink.address()
     let reader = try node.server.makeReader()
     defer { reader.free() }
@@ -28,40 +28,40 @@ extension RunningNode {
         defer { reader.unpin() }
         return try node.server.alarm(body, pin: { reader.pin() }, reply: address, into: &out)
       }
-      if isDirect { return NodeAnswer(status: .ok, body: Bytes(out.bytes)) }
+      if isDirect { return NodeResponse(status: .ok, body: Bytes(out.bytes)) }
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
+      return NodeResponse(status: error.code, body: Bytes(error.message.utf8))
     }
     return try #require(sink.wait(for: address))
   }
 
   func alarms() throws -> [AlarmMember] {
-    let answer = try alarm(.get)
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try AlarmResponse($0) }.alarms
+    let response = try alarm(.get)
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try AlarmResponse($0) }.alarms
   }
 
   /// Returns a put's response, including a rejection before or after the proposal.
-  func tryPut(_ key: Bytes, _ value: Bytes) throws -> NodeAnswer {
+  func tryPut(_ key: Bytes, _ value: Bytes) throws -> NodeResponse {
     do {
       return try #require(sink.wait(for: try propose(put: key, value)))
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
+      return NodeResponse(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 
-  func tryCompact(_ revision: Int64) throws -> NodeAnswer {
+  func tryCompact(_ revision: Int64) throws -> NodeResponse {
     do { return try compact(revision) } catch let error as StatusError {
-      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
+      return NodeResponse(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 
-  func tryDelete(_ key: Bytes) throws -> NodeAnswer {
+  func tryDelete(_ key: Bytes) throws -> NodeResponse {
     do {
       _ = try delete(key)
-      return NodeAnswer(status: .ok, body: [])
+      return NodeResponse(status: .ok, body: [])
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
+      return NodeResponse(status: error.code, body: Bytes(error.message.utf8))
     }
   }
 }
@@ -72,10 +72,10 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
-    let refusal = NodeAnswer(status: .notFound, body: Bytes("etcdserver: member not found".utf8))
+    let rejection = NodeResponse(status: .notFound, body: Bytes("etcdserver: member not found".utf8))
     for other in [UInt64(7), .max] {
       for kind in [Int32(1), 2] {
-        #expect(try running.alarm(.activate, AlarmMember(memberID: other, alarm: kind)) == refusal)
+        #expect(try running.alarm(.activate, AlarmMember(memberID: other, alarm: kind)) == rejection)
       }
     }
     #expect(try running.alarms().isEmpty)
@@ -97,8 +97,8 @@ extension RunningNode {
     #expect(try running.alarms().isEmpty && running.tryPut([1], []).status == .ok)
   }
 
-  static let noSpace = NodeAnswer(status: .resourceExhausted, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
-  static let corrupt = NodeAnswer(status: .dataLoss, body: Bytes("etcdserver: corrupt cluster".utf8))
+  static let noSpace = NodeResponse(status: .resourceExhausted, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
+  static let corrupt = NodeResponse(status: .dataLoss, body: Bytes("etcdserver: corrupt cluster".utf8))
 
   private func member(_ running: RunningNode, _ alarm: Int32) -> AlarmMember {
     AlarmMember(memberID: running.node.store.identity.memberID, alarm: alarm)
@@ -108,22 +108,22 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     let mine = member(running, 1)
-    func answer(_ action: AlarmRequest.Action, _ alarm: AlarmMember = AlarmMember()) throws -> AlarmResponse {
-      let answer = try running.alarm(action, alarm)
-      try #require(answer.status == .ok, "\(answer.text)")
-      return try answer.body.withUnsafeBytes { try AlarmResponse($0) }
+    func response(_ action: AlarmRequest.Action, _ alarm: AlarmMember = AlarmMember()) throws -> AlarmResponse {
+      let response = try running.alarm(action, alarm)
+      try #require(response.status == .ok, "\(response.text)")
+      return try response.body.withUnsafeBytes { try AlarmResponse($0) }
     }
-    let empty = try answer(.get)
+    let empty = try response(.get)
     #expect(empty.alarms.isEmpty && empty.header.revision == 1 && empty.header.raftTerm == 1)
-    #expect(try answer(.activate, AlarmMember(memberID: 7)).alarms.isEmpty, "no alarm is none")
-    #expect(try answer(.activate, mine).alarms == [mine])
-    #expect(try answer(.activate, mine).alarms == [mine])
+    #expect(try response(.activate, AlarmMember(memberID: 7)).alarms.isEmpty, "no alarm is none")
+    #expect(try response(.activate, mine).alarms == [mine])
+    #expect(try response(.activate, mine).alarms == [mine])
     let corrupt = member(running, 2)
-    #expect(try answer(.activate, corrupt).alarms == [corrupt])
+    #expect(try response(.activate, corrupt).alarms == [corrupt])
     #expect(try running.alarms() == [mine, corrupt])
-    #expect(try answer(.get, AlarmMember(alarm: 2)).alarms == [corrupt])
-    #expect(try answer(.deactivate, AlarmMember(memberID: 6, alarm: 2)).alarms.isEmpty)
-    #expect(try answer(.deactivate, corrupt).alarms.count == 1)
+    #expect(try response(.get, AlarmMember(alarm: 2)).alarms == [corrupt])
+    #expect(try response(.deactivate, AlarmMember(memberID: 6, alarm: 2)).alarms.isEmpty)
+    #expect(try response(.deactivate, corrupt).alarms.count == 1)
     #expect(running.node.status.alarms.kinds == .noSpace && running.node.status.alarms.list.count == 1)
     // etcd leaves these requests undefined.
     #expect(try running.alarm([8, 3]).status == .invalidArgument && running.alarm([24, 9]).status == .invalidArgument)
@@ -136,18 +136,18 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 4 << 20 }
     var count = 0
-    var refusal: NodeAnswer?
-    while refusal == nil, count < 1_000 {
-      let answer = try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 20_000))
-      if answer.status == .ok { count += 1 } else { refusal = answer }
+    var rejection: NodeResponse?
+    while rejection == nil, count < 1_000 {
+      let response = try running.tryPut(Bytes("\(count)".utf8), Bytes(repeating: 7, count: 20_000))
+      if response.status == .ok { count += 1 } else { rejection = response }
     }
-    #expect(refusal == AlarmTests.noSpace && count > 100 && count < 210)
+    #expect(rejection == AlarmTests.noSpace && count > 100 && count < 210)
     #expect(try running.alarms() == [member(running, 1)], "raised before the refusal was answered")
     // Small puts now fail too. Requests that free space, or need none, still succeed.
     #expect(try running.tryPut([1], []) == AlarmTests.noSpace)
     #expect(try running.grant(10) == AlarmTests.noSpace)
     let put = TxnRequest(then: [.put(PutRequest(key: [1], value: []))])
-    #expect(try running.txn(put.encoded()).answer == AlarmTests.noSpace)
+    #expect(try running.txn(put.encoded()).response == AlarmTests.noSpace)
     #expect(try running.txn(TxnRequest(then: [.range(RangeRequest(.key([1])))])).succeeded)
     #expect(try running.txn(TxnRequest(then: [.deleteRange(DeleteRangeRequest(.key(Bytes("0".utf8))))])).succeeded)
     #expect(try running.tryDelete(Bytes("1".utf8)).status == .ok)
@@ -179,9 +179,9 @@ extension RunningNode {
     #expect(try running.alarm(.deactivate, member(running, 1)).status == .ok)
     let revision = try running.delete([0], [0]).header.revision
     #expect(try running.compact(revision).status == .ok)
-    let refused = try running.tryPut([1], [1]).status == .resourceExhausted
+    let rejected = try running.tryPut([1], [1]).status == .resourceExhausted
     #expect(try running.waitForRemoval() && running.alarms().isEmpty)
-    #expect(try running.tryPut([1], [1]).status == .ok && (refused || running.everything().count == 1))
+    #expect(try running.tryPut([1], [1]).status == .ok && (rejected || running.everything().count == 1))
     running.node.stop()
   }
 
@@ -252,7 +252,7 @@ extension RunningNode {
     #expect(try running.tryCompact(2) == AlarmTests.corrupt)
     #expect(try running.grant(10) == AlarmTests.corrupt && running.revoke(5) == AlarmTests.corrupt)
     let delete = TxnRequest(then: [.deleteRange(DeleteRangeRequest(.key([1])))])
-    #expect(try running.txn(delete.encoded()).answer == AlarmTests.corrupt)
+    #expect(try running.txn(delete.encoded()).response == AlarmTests.corrupt)
     #expect(try running.txn(TxnRequest(then: [.range(RangeRequest(.key([1])))])).succeeded)
     #expect(try running.everything() == [[1]: [1]])
     #expect(try running.leaseIDs() == [5] && running.hash().hash != 0)
@@ -310,8 +310,8 @@ extension RunningNode {
       return try socket.text()
     }
     func errors() throws -> [String] {
-      let answer = try client.callAll(.status)[0].result.get()
-      return try answer.withUnsafeBytes { try StatusResponse($0) }.errors
+      let response = try client.callAll(.status)[0].result.get()
+      return try response.withUnsafeBytes { try StatusResponse($0) }.errors
     }
     #expect(try errors().isEmpty && get("/health").contains("200 OK") && client.alarms().alarms.isEmpty)
     let id = server.node.store.identity.memberID

@@ -230,8 +230,8 @@ import Testing
     let leader = try await Election.campaign("e", value: bytes("one"), first)
     let next = Task { try await Election.campaign("e", value: bytes("two"), second) }
     var heard: [String] = []
-    for try await answer in Election.observe("e", client) {
-      heard.append(String(decoding: answer.kvs[0].value, as: UTF8.self))
+    for try await response in Election.observe("e", client) {
+      heard.append(String(decoding: response.kvs[0].value, as: UTF8.self))
       if heard == ["one"] { try await leader.proclaim(bytes("still one")) }
       if heard.count == 2 {
         while try await client.range(RangeRequest(.prefix(bytes("e/")))).count < 2 { usleep(2_000) }

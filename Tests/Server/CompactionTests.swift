@@ -9,7 +9,7 @@ import NeedletailServices
 import Testing
 
 extension RunningNode {
-  func compact(_ revision: Int64, physical: Bool = false) throws -> NodeAnswer {
+  func compact(_ revision: Int64, physical: Bool = false) throws -> NodeResponse {
     let address = sink.address()
     let body = CompactionRequest(revision, physical).encoded()
     try RunningNode.call(body) { (body) throws(StatusError) in try node.server.compact(body, reply: address) }
@@ -44,12 +44,12 @@ extension RunningNode {
     for i in 0..<3000 { _ = try running.propose(put: [UInt8(i % 7)], [UInt8(truncatingIfNeeded: i)]) }
     _ = try running.put([200], [1])
     #expect(try running.compact(5000).text == "etcdserver: mvcc: required revision is a future revision")
-    let answer = try running.compact(3000)
-    let header = try answer.body.withUnsafeBytes { try CompactionResponse($0) }.header
-    #expect(answer.status == .ok && header.revision == 3002 && header.raftTerm == 1)
+    let response = try running.compact(3000)
+    let header = try response.body.withUnsafeBytes { try CompactionResponse($0) }.header
+    #expect(response.status == .ok && header.revision == 3002 && header.raftTerm == 1)
     #expect(
       try running.compact(3000)
-        == NodeAnswer(
+        == NodeResponse(
           status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
     #expect(try running.waitForRemoval())
     #expect(try running.entries(running.node.store.log) == 3)

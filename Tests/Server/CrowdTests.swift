@@ -150,12 +150,12 @@ import Testing
     defer { server.stop() }
     let create = SeenWatch(key: [1], end: [], start: 0).request
     let client = try GRPCSocket(server)
-    let answers = try (0..<4).map { _ in
+    let responses = try (0..<4).map { _ in
       let stream = try client.open(GRPCPath.watch, create, isEnd: false)
       return try client.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }
     }
-    #expect(answers.map(\.canceled) == [false, false, false, true])
-    #expect(answers[3].cancelReason == "needletail: a connection may have at most 3 watches")
+    #expect(responses.map(\.canceled) == [false, false, false, true])
+    #expect(responses[3].cancelReason == "needletail: a connection may have at most 3 watches")
     let other = try GRPCSocket(server)
     let stream = try other.open(GRPCPath.watch, create, isEnd: false)
     #expect(try !other.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }.canceled)
@@ -178,8 +178,8 @@ import Testing
     #expect(server.hasReaders(48))
     usleep(400_000)
     for _ in 0..<3 {
-      let answer = try GRPCSocket(server).call(GRPCPath.range, all)
-      #expect(answer.status == .ok && answer.data.count > 1_200_000)
+      let response = try GRPCSocket(server).call(GRPCPath.range, all)
+      #expect(response.status == .ok && response.data.count > 1_200_000)
     }
     withExtendedLifetime(slow) {}
   }

@@ -5,7 +5,7 @@ import NeedletailTransport
 import Testing
 
 /// A request and its expected error.
-private struct Refusal {
+private struct Rejection {
   let method: NeedletailTransport.Method
   let body: Bytes
   let code: StatusCode
@@ -54,50 +54,50 @@ private enum Text {
   private static let badSort: Bytes = [0x0a, 1, 107, 0x28, 9]
 
   private static let ranges = [
-    Refusal(.range, [], .invalidArgument, Text.key),
-    Refusal(.range, [0x12, 1, 0], .invalidArgument, Text.key),
-    Refusal(.range, badSort, .invalidArgument, Text.sort),
-    Refusal(.range, [0x0a, 1, 107, 0x30, 9], .invalidArgument, Text.sort),
-    Refusal(.range, range { $0.revision = 100 }.encoded(), .outOfRange, Text.future),
-    Refusal(.range, range { $0.revision = 4 }.encoded(), .outOfRange, Text.compacted),
+    Rejection(.range, [], .invalidArgument, Text.key),
+    Rejection(.range, [0x12, 1, 0], .invalidArgument, Text.key),
+    Rejection(.range, badSort, .invalidArgument, Text.sort),
+    Rejection(.range, [0x0a, 1, 107, 0x30, 9], .invalidArgument, Text.sort),
+    Rejection(.range, range { $0.revision = 100 }.encoded(), .outOfRange, Text.future),
+    Rejection(.range, range { $0.revision = 4 }.encoded(), .outOfRange, Text.compacted),
   ]
 
   private static let writes = [
-    Refusal(.put, [], .invalidArgument, Text.key),
-    Refusal(.put, put { $0.ignoreValue = true }.encoded(), .invalidArgument, Text.value),
-    Refusal(
+    Rejection(.put, [], .invalidArgument, Text.key),
+    Rejection(.put, put { $0.ignoreValue = true }.encoded(), .invalidArgument, Text.value),
+    Rejection(
       .put,
       put {
         $0.ignoreLease = true
         $0.lease = 5
       }.encoded(), .invalidArgument, Text.leaseGiven),
-    Refusal(
+    Rejection(
       .put,
       put {
         $0.key = [1]
         $0.value = []
         $0.ignoreValue = true
       }.encoded(), .invalidArgument, Text.noKey),
-    Refusal(
+    Rejection(
       .put,
       put {
         $0.key = [1]
         $0.ignoreLease = true
       }.encoded(), .invalidArgument, Text.noKey),
-    Refusal(.put, put { $0.lease = 77 }.encoded(), .notFound, Text.noLease),
-    Refusal(.put, put { $0.value = Bytes(repeating: 1, count: 1_600_000) }.encoded(), .invalidArgument, Text.large),
-    Refusal(.deleteRange, [], .invalidArgument, Text.key),
-    Refusal(.compact, CompactionRequest(100).encoded(), .outOfRange, Text.future),
-    Refusal(.compact, CompactionRequest(5).encoded(), .outOfRange, Text.compacted),
-    Refusal(.compact, CompactionRequest(0).encoded(), .outOfRange, Text.compacted),
-    Refusal(.compact, CompactionRequest(-1).encoded(), .outOfRange, Text.compacted),
+    Rejection(.put, put { $0.lease = 77 }.encoded(), .notFound, Text.noLease),
+    Rejection(.put, put { $0.value = Bytes(repeating: 1, count: 1_600_000) }.encoded(), .invalidArgument, Text.large),
+    Rejection(.deleteRange, [], .invalidArgument, Text.key),
+    Rejection(.compact, CompactionRequest(100).encoded(), .outOfRange, Text.future),
+    Rejection(.compact, CompactionRequest(5).encoded(), .outOfRange, Text.compacted),
+    Rejection(.compact, CompactionRequest(0).encoded(), .outOfRange, Text.compacted),
+    Rejection(.compact, CompactionRequest(-1).encoded(), .outOfRange, Text.compacted),
   ]
 
   private static func txn(_ operations: [TxnOperation], if compares: [Compare] = []) -> Bytes {
     TxnRequest(if: compares, then: operations).encoded()
   }
 
-  private static var transactions: [Refusal] {
+  private static var transactions: [Rejection] {
     let many = (0..<129).map { i in TxnOperation.put(put { $0.key = [UInt8(i)] }) }
     let gets = (0..<100).map { _ in TxnOperation.range(range()) }
     let missing = TxnOperation.put(
@@ -107,18 +107,18 @@ private enum Text {
         $0.ignoreValue = true
       })
     return [
-      Refusal(.txn, txn(many), .invalidArgument, Text.operations),
-      Refusal(.txn, txn(gets + [.txn(TxnRequest(then: gets))]), .invalidArgument, Text.operations),
-      Refusal(.txn, txn([.put(put()), .put(put())]), .invalidArgument, Text.duplicate),
-      Refusal(
+      Rejection(.txn, txn(many), .invalidArgument, Text.operations),
+      Rejection(.txn, txn(gets + [.txn(TxnRequest(then: gets))]), .invalidArgument, Text.operations),
+      Rejection(.txn, txn([.put(put()), .put(put())]), .invalidArgument, Text.duplicate),
+      Rejection(
         .txn, txn([.put(put()), .deleteRange(DeleteRangeRequest(.prefix(key)))]), .invalidArgument, Text.duplicate),
-      Refusal(.txn, txn([.put(put()), .txn(TxnRequest(else: [.put(put())]))]), .invalidArgument, Text.duplicate),
-      Refusal(.txn, txn([], if: [Compare(.key([]), .equal, .version(0))]), .invalidArgument, Text.key),
-      Refusal(.txn, txn([.put(put { $0.key = [] })]), .invalidArgument, Text.key),
-      Refusal(.txn, txn([.range(range { $0.keys = .key([]) })]), .invalidArgument, Text.key),
-      Refusal(.txn, txn([.deleteRange(DeleteRangeRequest(.key([])))]), .invalidArgument, Text.key),
-      Refusal(.txn, txn([.put(put { $0.ignoreValue = true })]), .invalidArgument, Text.value),
-      Refusal(
+      Rejection(.txn, txn([.put(put()), .txn(TxnRequest(else: [.put(put())]))]), .invalidArgument, Text.duplicate),
+      Rejection(.txn, txn([], if: [Compare(.key([]), .equal, .version(0))]), .invalidArgument, Text.key),
+      Rejection(.txn, txn([.put(put { $0.key = [] })]), .invalidArgument, Text.key),
+      Rejection(.txn, txn([.range(range { $0.keys = .key([]) })]), .invalidArgument, Text.key),
+      Rejection(.txn, txn([.deleteRange(DeleteRangeRequest(.key([])))]), .invalidArgument, Text.key),
+      Rejection(.txn, txn([.put(put { $0.ignoreValue = true })]), .invalidArgument, Text.value),
+      Rejection(
         .txn,
         txn([
           .put(
@@ -127,47 +127,47 @@ private enum Text {
               $0.lease = 5
             })
         ]), .invalidArgument, Text.leaseGiven),
-      Refusal(.txn, txn([missing]), .invalidArgument, Text.noKey),
-      Refusal(.txn, txn([.put(put { $0.lease = 77 })]), .notFound, Text.noLease),
-      Refusal(.txn, txn([.put(put()), .range(range { $0.revision = 100 })]), .outOfRange, Text.future),
-      Refusal(.txn, txn([.range(range { $0.revision = 100 })]), .outOfRange, Text.future),
-      Refusal(.txn, txn([.put(put()), .range(range { $0.revision = 4 })]), .outOfRange, Text.compacted),
-      Refusal(.txn, txn([.range(range { $0.revision = -1 })]), .outOfRange, Text.compacted),
+      Rejection(.txn, txn([missing]), .invalidArgument, Text.noKey),
+      Rejection(.txn, txn([.put(put { $0.lease = 77 })]), .notFound, Text.noLease),
+      Rejection(.txn, txn([.put(put()), .range(range { $0.revision = 100 })]), .outOfRange, Text.future),
+      Rejection(.txn, txn([.range(range { $0.revision = 100 })]), .outOfRange, Text.future),
+      Rejection(.txn, txn([.put(put()), .range(range { $0.revision = 4 })]), .outOfRange, Text.compacted),
+      Rejection(.txn, txn([.range(range { $0.revision = -1 })]), .outOfRange, Text.compacted),
       // success {request_range} with an invalid sort order.
-      Refusal(.txn, [0x12, 7, 0x0a, 5] + badSort, .invalidArgument, Text.sort),
+      Rejection(.txn, [0x12, 7, 0x0a, 5] + badSort, .invalidArgument, Text.sort),
     ]
   }
 
   private static let leases = [
-    Refusal(
+    Rejection(
       .leaseGrant, LeaseGrantRequest(ttl: 10, id: 5).encoded(), .failedPrecondition,
       "etcdserver: lease already exists"),
-    Refusal(
+    Rejection(
       .leaseGrant, LeaseGrantRequest(ttl: 9_000_000_001, id: 6).encoded(), .outOfRange,
       "etcdserver: too large lease TTL"),
-    Refusal(.leaseRevoke, LeaseRequest(77).encoded(), .notFound, Text.noLease),
+    Rejection(.leaseRevoke, LeaseRequest(77).encoded(), .notFound, Text.noLease),
   ]
 
   private static let maintenance = [
-    Refusal(.hashKV, HashKVRequest(100).encoded(), .outOfRange, Text.future),
-    Refusal(.hashKV, HashKVRequest(4).encoded(), .outOfRange, Text.compacted),
-    Refusal(.alarm, [0x08, 7], .invalidArgument, "needletail: unknown alarm action 7"),
-    Refusal(.alarm, [0x18, 7], .invalidArgument, "needletail: unknown alarm type 7"),
+    Rejection(.hashKV, HashKVRequest(100).encoded(), .outOfRange, Text.future),
+    Rejection(.hashKV, HashKVRequest(4).encoded(), .outOfRange, Text.compacted),
+    Rejection(.alarm, [0x08, 7], .invalidArgument, "needletail: unknown alarm action 7"),
+    Rejection(.alarm, [0x18, 7], .invalidArgument, "needletail: unknown alarm type 7"),
   ]
 
   private static let alarmed = [
-    Refusal(.put, put().encoded(), .resourceExhausted, Text.noSpace),
-    Refusal(.txn, txn([.put(put())]), .resourceExhausted, Text.noSpace),
-    Refusal(.leaseGrant, LeaseGrantRequest(ttl: 10, id: 9).encoded(), .resourceExhausted, Text.noSpace),
+    Rejection(.put, put().encoded(), .resourceExhausted, Text.noSpace),
+    Rejection(.txn, txn([.put(put())]), .resourceExhausted, Text.noSpace),
+    Rejection(.leaseGrant, LeaseGrantRequest(ttl: 10, id: 9).encoded(), .resourceExhausted, Text.noSpace),
   ]
 
   private static let corrupted = [
-    Refusal(.put, put().encoded(), .dataLoss, Text.corrupt),
-    Refusal(.deleteRange, DeleteRangeRequest(.key(key)).encoded(), .dataLoss, Text.corrupt),
-    Refusal(.txn, txn([.put(put())]), .dataLoss, Text.corrupt),
-    Refusal(.compact, CompactionRequest(6).encoded(), .dataLoss, Text.corrupt),
-    Refusal(.leaseGrant, LeaseGrantRequest(ttl: 10, id: 9).encoded(), .dataLoss, Text.corrupt),
-    Refusal(.leaseRevoke, LeaseRequest(5).encoded(), .dataLoss, Text.corrupt),
+    Rejection(.put, put().encoded(), .dataLoss, Text.corrupt),
+    Rejection(.deleteRange, DeleteRangeRequest(.key(key)).encoded(), .dataLoss, Text.corrupt),
+    Rejection(.txn, txn([.put(put())]), .dataLoss, Text.corrupt),
+    Rejection(.compact, CompactionRequest(6).encoded(), .dataLoss, Text.corrupt),
+    Rejection(.leaseGrant, LeaseGrantRequest(ttl: 10, id: 9).encoded(), .dataLoss, Text.corrupt),
+    Rejection(.leaseRevoke, LeaseRequest(5).encoded(), .dataLoss, Text.corrupt),
   ]
 
   /// Sends one request at a time and reads its response.
@@ -184,23 +184,23 @@ private enum Text {
     func call(_ method: NeedletailTransport.Method, _ body: Bytes) throws -> (status: StatusCode, body: Bytes) {
       stream += 1
       try socket.send(frame(method, body, stream: stream))
-      let (header, answer) = try socket.frame()
+      let (header, response) = try socket.frame()
       #expect(header.stream == stream)
-      return (header.code, answer)
+      return (header.code, response)
     }
 
     func succeed(_ method: NeedletailTransport.Method, _ body: Bytes) throws {
-      let answer = try call(method, body)
-      try #require(answer.status == .ok, "\(method): \(String(decoding: answer.body, as: UTF8.self))")
+      let response = try call(method, body)
+      try #require(response.status == .ok, "\(method): \(String(decoding: response.body, as: UTF8.self))")
     }
 
-    func check(_ refusals: [Refusal]) throws {
-      for (at, refusal) in refusals.enumerated() {
-        let answer = try call(refusal.method, refusal.body)
-        let text = String(decoding: answer.body, as: UTF8.self)
+    func check(_ rejections: [Rejection]) throws {
+      for (at, rejection) in rejections.enumerated() {
+        let response = try call(rejection.method, rejection.body)
+        let text = String(decoding: response.body, as: UTF8.self)
         #expect(
-          answer.status == refusal.code && text == refusal.text,
-          "\(refusal.method) number \(at): \(answer.status) \(text)")
+          response.status == rejection.code && text == rejection.text,
+          "\(rejection.method) number \(at): \(response.status) \(text)")
       }
     }
   }
@@ -211,23 +211,23 @@ private enum Text {
     let connection = try Connection(server)
     // A store that was never compacted accepts revision 0, once.
     try connection.succeed(.compact, CompactionRequest(0).encoded())
-    try connection.check([Refusal(.compact, CompactionRequest(0).encoded(), .outOfRange, Text.compacted)])
+    try connection.check([Rejection(.compact, CompactionRequest(0).encoded(), .outOfRange, Text.compacted)])
     for _ in 0..<9 { try connection.succeed(.put, ErrorTests.put().encoded()) }
     try connection.succeed(.leaseGrant, LeaseGrantRequest(ttl: 10_000, id: 5).encoded())
     try connection.succeed(.compact, CompactionRequest(5).encoded())
-    for refusals in [
+    for rejections in [
       ErrorTests.ranges, ErrorTests.writes, ErrorTests.transactions, ErrorTests.leases, ErrorTests.maintenance,
     ] {
-      try connection.check(refusals)
+      try connection.check(rejections)
     }
     let id = server.node.store.identity.memberID
-    for (kind, refusals) in [(Int32(1), ErrorTests.alarmed), (2, ErrorTests.corrupted)] {
+    for (kind, rejections) in [(Int32(1), ErrorTests.alarmed), (2, ErrorTests.corrupted)] {
       try connection.succeed(.alarm, AlarmRequest(.activate, AlarmMember(memberID: id, alarm: kind)).encoded())
-      try connection.check(refusals)
+      try connection.check(rejections)
     }
     // No rejected request changed the store.
-    let answer = try connection.call(.range, ErrorTests.range().encoded())
-    #expect(try answer.body.withUnsafeBytes { try RangeResponse($0) }.header.revision == 10)
+    let response = try connection.call(.range, ErrorTests.range().encoded())
+    #expect(try response.body.withUnsafeBytes { try RangeResponse($0) }.header.revision == 10)
   }
 
   @Test func tooManyPendingBytesAndOversizedResponsesAreRejected() throws {
@@ -239,7 +239,7 @@ private enum Text {
     let connection = try Connection(server)
     let busy = "etcdserver: too many requests"
     let large = ErrorTests.put { $0.value = Bytes(repeating: 1, count: 100_001) }
-    try connection.check([Refusal(.put, large.encoded(), .unknown, busy)])
+    try connection.check([Rejection(.put, large.encoded(), .unknown, busy)])
     for i in 0..<3 {
       let value = Bytes(repeating: 1, count: 90_000)
       try connection.succeed(.put, PutRequest(key: [UInt8(i)], value: value).encoded())
@@ -247,11 +247,11 @@ private enum Text {
     let everything = TxnOperation.range(RangeRequest(.all))
     let tooLarge = "needletail: the response is larger than 200000 bytes; set a limit on the range"
     try connection.check([
-      Refusal(.txn, ErrorTests.txn([everything]), .resourceExhausted, tooLarge),
-      Refusal(.txn, ErrorTests.txn([.put(ErrorTests.put()), everything]), .resourceExhausted, tooLarge),
+      Rejection(.txn, ErrorTests.txn([everything]), .resourceExhausted, tooLarge),
+      Rejection(.txn, ErrorTests.txn([.put(ErrorTests.put()), everything]), .resourceExhausted, tooLarge),
     ])
-    let answer = try connection.call(.range, ErrorTests.range().encoded())
-    let found = try answer.body.withUnsafeBytes { try RangeResponse($0) }
+    let response = try connection.call(.range, ErrorTests.range().encoded())
+    let found = try response.body.withUnsafeBytes { try RangeResponse($0) }
     #expect(found.kvs.isEmpty && found.header.revision == 4, "nothing was put")
     // The connection and the server still work.
     try connection.succeed(.put, ErrorTests.put().encoded())
@@ -261,7 +261,7 @@ private enum Text {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     running.node.stop()
-    let refusal = #expect(throws: StatusError.self) { _ = try running.propose(put: [1], [1]) }
-    #expect(refusal?.code == .unavailable && refusal?.message == "etcdserver: server stopped")
+    let rejection = #expect(throws: StatusError.self) { _ = try running.propose(put: [1], [1]) }
+    #expect(rejection?.code == .unavailable && rejection?.message == "etcdserver: server stopped")
   }
 }

@@ -89,7 +89,7 @@ import Testing
     }
     try client.socket.send(bytes)
     try client.socket.send(client.request(30_001, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(30_001).status == .ok && client.goAway == nil)
+    #expect(try client.response(30_001).status == .ok && client.goAway == nil)
   }
 
   /// Covers requests that are cancelled before they are served, and those that the server resets for a client's error.
@@ -140,21 +140,21 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let long = String(repeating: "x", count: 4_000)
-    let fine = try client.answer(
+    let fine = try client.response(
       client.open(GRPCPath.range, rangeBody("k"), [("a", long), ("b", long), ("c", long)]))
     #expect(fine.status == .ok)
     // In two frames.
     let token = String(repeating: "y", count: 16_000)
     let more = [("authorization", token), ("b", token), ("c", token)]
-    #expect(try client.answer(client.open(GRPCPath.range, rangeBody("k"), more)).status == .ok)
+    #expect(try client.response(client.open(GRPCPath.range, rangeBody("k"), more)).status == .ok)
     // The block fits its frames but decodes to more than 64 KiB, because it repeats one field of HPACK's table.
     let stored: [UInt8] = [0x40, 1, 97] + literal("", long).dropFirst(2)
     let bomb = grpcHead(GRPCPath.range) + stored + [UInt8](repeating: 0xbe, count: 10_000)
     try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 5, stream: 101, payload: bomb))
-    let refused = try client.answer(101)
-    #expect(refused.fields[":status"] == "431" || refused.resetCode != nil)
+    let rejected = try client.response(101)
+    #expect(rejected.fields[":status"] == "431" || rejected.resetCode != nil)
     try client.socket.send(client.request(103, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(103).status == .ok)
+    #expect(try client.response(103).status == .ok)
   }
 
   /// Incomplete requests beyond a connection's memory limit are rejected.
@@ -166,8 +166,8 @@ import Testing
     let part = grpcMessage([UInt8](repeating: 1, count: 60_000)).dropLast(1_000)
     let ids = try (0..<120).map { _ in try client.open(GRPCPath.put, nil, isEnd: false) }
     for id in ids { try client.socket.send(client.data(id, Array(part), isEnd: false)) }
-    let answer = try client.answer(try #require(ids.last))
-    #expect(answer.status == .resourceExhausted && answer.text == "needletail: too many unfinished requests")
+    let response = try client.response(try #require(ids.last))
+    #expect(response.status == .resourceExhausted && response.text == "needletail: too many unfinished requests")
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
@@ -187,7 +187,7 @@ import Testing
     #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
     let all = try (0..<256).map { _ in try honest.open(GRPCPath.put, nil, isEnd: false) }
     for id in all { try honest.socket.send(honest.data(id, grpcMessage(putBody("k", [1])), isEnd: true)) }
-    for id in all { #expect(try honest.answer(id).status == .ok) }
+    for id in all { #expect(try honest.response(id).status == .ok) }
   }
 
   /// Sends random frames, random bytes, and truncated or corrupted requests. The seed reproduces a failure.

@@ -36,11 +36,11 @@ import Testing
       try client.socket.send(Array(bytes[..<at]))
       if cut % 3 == 0 { usleep(300) }
       try client.socket.send(Array(bytes[at...]))
-      let answer = try client.answer(1)
-      #expect(answer.status == .ok && answer.messages.count == 1 && answer.fields[":status"] == "200")
-      #expect(answer.fields["content-type"] == "application/grpc")
+      let response = try client.response(1)
+      #expect(response.status == .ok && response.messages.count == 1 && response.fields[":status"] == "200")
+      #expect(response.fields["content-type"] == "application/grpc")
       try client.socket.send(client.request(3, GRPCPath.range, rangeBody("key")))
-      let read = try client.answer(3)
+      let read = try client.response(3)
       #expect(read.status == .ok)
       #expect(try range(read.messages[0]).kvs.first?.value == [1, 2, UInt8(truncatingIfNeeded: cut)])
     }
@@ -51,10 +51,10 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     for i in 0..<200 { try client.open(GRPCPath.put, putBody("k\(i)", [UInt8(i)])) }
-    for i in 0..<200 { #expect(try client.answer(UInt32(2 * i + 1)).status == .ok) }
+    for i in 0..<200 { #expect(try client.response(UInt32(2 * i + 1)).status == .ok) }
     let ids = try (0..<200).map { try client.open(GRPCPath.range, rangeBody("k\($0)")) }
     for (i, id) in ids.enumerated() {
-      #expect(try range(try client.answer(id).messages[0]).kvs.first?.value == [UInt8(i)])
+      #expect(try range(try client.response(id).messages[0]).kvs.first?.value == [UInt8(i)])
     }
   }
 
@@ -78,33 +78,33 @@ import Testing
       ("/nope", [], .unimplemented, "malformed method name: \"/nope\""),
     ]
     for (path, body, code, text) in cases {
-      let answer = try client.call(path, body)
-      #expect(answer.status == code && answer.text == text && answer.messages.isEmpty, "\(path)")
+      let response = try client.call(path, body)
+      #expect(response.status == code && response.text == text && response.messages.isEmpty, "\(path)")
     }
     // These get different errors: no message, a partial message, and a compressed one without a declared encoding.
-    let empty = try client.answer(client.open(GRPCPath.range))
+    let empty = try client.response(client.open(GRPCPath.range))
     #expect(empty.status == .unknown && empty.text == "EOF")
     let id = try client.open(GRPCPath.range, nil, isEnd: false)
     try client.socket.send(client.data(id, [0, 0, 0, 0, 9, 1], isEnd: true))
-    #expect(try client.answer(id).text == "unexpected EOF")
-    #expect(try client.answer(client.open(GRPCPath.range, [1], packed: true)).status == .internal)
-    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status == .unimplemented)
-    #expect(try client.answer(client.open(GRPCPath.range, [1], [("grpc-timeout", "5x")])).status == .internal)
+    #expect(try client.response(id).text == "unexpected EOF")
+    #expect(try client.response(client.open(GRPCPath.range, [1], packed: true)).status == .internal)
+    #expect(try client.response(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status == .unimplemented)
+    #expect(try client.response(client.open(GRPCPath.range, [1], [("grpc-timeout", "5x")])).status == .internal)
     // Not gRPC.
     let plain = HTTP2Frame(
       kind: HTTP2Frame.Kind.headers, flags: 5, stream: 101, payload: grpcHead(GRPCPath.range, type: "text/plain"))
     try client.send(plain)
-    #expect(try client.answer(101).fields[":status"] == "415")
+    #expect(try client.response(101).fields[":status"] == "415")
     try client.socket.send(client.request(103, GRPCPath.range, rangeBody("k")))
-    #expect(try client.answer(103).status == .ok)
+    #expect(try client.response(103).status == .ok)
   }
 
   @Test func healthCheckReportsServingAndRejectsUnknownServices() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
-    let answer = try client.call("/grpc.health.v1.Health/Check", [])
-    #expect(answer.status == .ok && answer.messages == [[8, 1]])
+    let response = try client.call("/grpc.health.v1.Health/Check", [])
+    #expect(response.status == .ok && response.messages == [[8, 1]])
     let other = try client.call("/grpc.health.v1.Health/Check", [10, 1, 120])
     #expect(other.status == .notFound && other.text == "unknown service")
   }
@@ -115,14 +115,14 @@ import Testing
     let client = try GRPCSocket(server)
     let packed = try gzip(putBody("packed", [UInt8](repeating: 5, count: 100_000)))
     #expect(packed.count < 1_000)
-    let stored = try client.answer(client.open(GRPCPath.put, packed, [("grpc-encoding", "gzip")], packed: true))
+    let stored = try client.response(client.open(GRPCPath.put, packed, [("grpc-encoding", "gzip")], packed: true))
     #expect(stored.status == .ok)
     let read = try client.call(GRPCPath.range, rangeBody("packed"))
     #expect(try range(read.messages[0]).kvs.first?.value.count == 100_000)
     let bomb = try gzip([UInt8](repeating: 0, count: 64 << 20))
-    let refused = try client.answer(client.open(GRPCPath.put, bomb, [("grpc-encoding", "gzip")], packed: true))
-    #expect(refused.status == .resourceExhausted)
-    let cut = try client.answer(
+    let rejected = try client.response(client.open(GRPCPath.put, bomb, [("grpc-encoding", "gzip")], packed: true))
+    #expect(rejected.status == .resourceExhausted)
+    let cut = try client.response(
       client.open(GRPCPath.put, Array(packed.dropLast(9)), [("grpc-encoding", "gzip")], packed: true))
     #expect(cut.status == .internal)
   }
@@ -152,10 +152,10 @@ import Testing
     for window in [UInt32(65_535), 1_000, 4 << 20] {
       let client = try GRPCSocket(server, window: window)
       for limit in [Int64(1), 3, 9, 12, 40] {
-        let answer = try client.call(GRPCPath.range, rangesBody("big", end: "bih", limit: limit))
-        let response = try range(answer.messages[0])
-        #expect(answer.status == .ok && response.kvs.count == Int(limit) && response.count == 40)
-        #expect(response.kvs.enumerated().allSatisfy { $1.value == [UInt8](repeating: UInt8($0), count: 100_000) })
+        let response = try client.call(GRPCPath.range, rangesBody("big", end: "bih", limit: limit))
+        let decoded = try range(response.messages[0])
+        #expect(response.status == .ok && decoded.kvs.count == Int(limit) && decoded.count == 40)
+        #expect(decoded.kvs.enumerated().allSatisfy { $1.value == [UInt8](repeating: UInt8($0), count: 100_000) })
       }
       let stream = try client.call(GRPCPath.rangeStream, rangesBody("big", end: "bih"))
       #expect(stream.status == .ok && stream.messages.count > 5)
@@ -182,7 +182,7 @@ import Testing
     for _ in 0..<50 { #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == .ok) }
     slow.opensWindows = false
     for id in ids { try slow.open(window: 200_000, id) }
-    for id in ids { #expect(try slow.answer(id).data.count > 100_000) }
+    for id in ids { #expect(try slow.response(id).data.count > 100_000) }
     // A call succeeds although a stalled stream precedes it.
     #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
@@ -221,9 +221,9 @@ import Testing
     #expect(try client.call(GRPCPath.grant, LeaseGrantRequest(ttl: 100, id: 7).encoded()).status == .ok)
     let id = try client.open(GRPCPath.keepAlive, LeaseRequest(7).encoded(), isEnd: false)
     for i in 0..<50 { try client.message(id, LeaseRequest(i % 2 == 0 ? 8 : 7).encoded(), isEnd: i == 49) }
-    let answer = try client.answer(id)
-    let times = try answer.messages.map { try $0.withUnsafeBytes { try LeaseResponse($0).ttl } }
-    #expect(answer.status == StatusCode.ok && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
+    let response = try client.response(id)
+    let times = try response.messages.map { try $0.withUnsafeBytes { try LeaseResponse($0).ttl } }
+    #expect(response.status == StatusCode.ok && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
   }
 
   @Test func deadlinesEndCallsAndStreams() throws {
@@ -231,12 +231,12 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request
-    var answer = GRPCAnswer()
+    var response = GRPCResponse()
     // On a busy machine the short deadline may expire before the watch is created.
-    for timeout in ["300m", "5S"] where answer.messages.isEmpty {
-      answer = try client.answer(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
+    for timeout in ["300m", "5S"] where response.messages.isEmpty {
+      response = try client.response(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
     }
-    #expect(answer.status == .deadlineExceeded && answer.text == "context deadline exceeded" && answer.messages.count == 1)
+    #expect(response.status == .deadlineExceeded && response.text == "context deadline exceeded" && response.messages.count == 1)
     #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == .deadlineExceeded)
     for timeout in ["9S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {
       #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
@@ -254,9 +254,9 @@ import Testing
       let value = (0..<20_000).map { _ in UInt8.random(in: 0...255, using: &random) }
       _ = try client.call(GRPCPath.put, putBody("k\(i)", value))
     }
-    let answer = try client.call(GRPCPath.snapshot, [])
+    let response = try client.call(GRPCPath.snapshot, [])
     var file: [UInt8] = []
-    for message in answer.messages {
+    for message in response.messages {
       try message.withUnsafeBytes { bytes in
         var reader = ProtoReader(bytes)
         while let tag = try reader.nextTag() {
@@ -270,7 +270,7 @@ import Testing
         }
       }
     }
-    #expect(answer.status == .ok && file.count > 900_000 && file.count % 512 == 32)
+    #expect(response.status == .ok && file.count > 900_000 && file.count % 512 == 32)
     let folder = try TemporaryDirectory()
     let path = folder.path + "/snapshot"
     try Data(file).write(to: URL(fileURLWithPath: path))
@@ -291,15 +291,15 @@ import Testing
     let idle = try GRPCSocket(server)
     #expect(try idle.call(GRPCPath.put, putBody("k", [1])).status == .ok)
     let puts = try (0..<50).map { _ in try client.open(GRPCPath.put, putBody("k", [1])) }
-    #expect(try client.answer(puts[0]).status == .ok)
+    #expect(try client.response(puts[0]).status == .ok)
     let stopping = Thread { server.stop() }
     stopping.start()
-    #expect(try client.answer(watch).status == .unavailable && client.answers[watch]?.text == "etcdserver: server stopped")
+    #expect(try client.response(watch).status == .unavailable && client.responses[watch]?.text == "etcdserver: server stopped")
     try client.drain()
     try idle.drain()
     #expect(client.goAway?.code == HTTP2Error.none && idle.goAway?.code == HTTP2Error.none)
     let allowed: [StatusCode?] = [.ok, .unavailable, nil]
-    #expect(puts.allSatisfy { allowed.contains(client.answers[$0]?.status) })
+    #expect(puts.allSatisfy { allowed.contains(client.responses[$0]?.status) })
     server.stop()
   }
 }

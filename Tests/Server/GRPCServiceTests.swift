@@ -15,9 +15,9 @@ import Testing
 
   private func alarm(_ action: AlarmRequest.Action, _ kind: Int32, _ server: RunningServer) throws {
     let member = AlarmMember(memberID: server.node.store.identity.memberID, alarm: kind)
-    let answer = try GRPCSocket(server).call(
+    let response = try GRPCSocket(server).call(
       "/etcdserverpb.Maintenance/Alarm", AlarmRequest(action, member).encoded())
-    #expect(answer.status == .ok)
+    #expect(response.status == .ok)
   }
 
   @Test(arguments: kinds) func aHealthWatchReportsAlarmsAndTheStop(_ kind: ReactorKind) throws {
@@ -41,15 +41,15 @@ import Testing
       #expect(try client.messages(whole, told.count) == told)
     }
     #expect(try client.messages(open, told.count) == told)
-    #expect(client.answers[unknown]?.messages == [[8, 3]])
+    #expect(client.responses[unknown]?.messages == [[8, 3]])
     server.stop()
-    let end = try client.answer(whole)
+    let end = try client.response(whole)
     #expect(end.messages.last == [8, 2] && end.status == .unavailable)
     // A missing or malformed request message is an error.
     let again = try RunningServer(kind)
     defer { again.stop() }
     let other = try GRPCSocket(again)
-    #expect(try other.answer(other.open(Self.watchHealth)).text == "EOF")
+    #expect(try other.response(other.open(Self.watchHealth)).text == "EOF")
     #expect(try other.call(Self.watchHealth, [10, 9]).status == .invalidArgument)
   }
 
@@ -93,15 +93,15 @@ import Testing
     // Looks up every RPC as a symbol. The response has its file first, followed by all imports.
     for (i, rpc) in RPC.allCases.enumerated() {
       try client.message(stream, asking(4, "\(rpc.service).\(rpc.name)"))
-      let answer = try fields(client.messages(stream, i + 2)[i + 1])
-      let files = try fields(try #require(answer[4]?.first, "\(rpc)"))[1] ?? []
+      let response = try fields(client.messages(stream, i + 2)[i + 1])
+      let files = try fields(try #require(response[4]?.first, "\(rpc)"))[1] ?? []
       let described = try files.map { try fields($0) }
       let names = Set(described.map { text($0[1]?.first) })
       #expect(text(described.first?[2]?.first) == rpc.service.split(separator: ".").dropLast().joined(separator: "."))
       for file in described { #expect((file[3] ?? []).allSatisfy { names.contains(text($0)) }) }
     }
     try client.socket.send(client.data(stream, [], isEnd: true))
-    #expect(try client.answer(stream).status == .ok)
+    #expect(try client.response(stream).status == .ok)
   }
 
   @Test func reflectionReportsUnknownFilesAndSymbolsAsErrors() throws {
@@ -115,8 +115,8 @@ import Testing
     ]
     for (i, request) in missing.enumerated() {
       try client.message(stream, asking(1, "host") + request)
-      let answer = try fields(client.messages(stream, i + 2)[i + 1])
-      #expect(answer[7] != nil && text(answer[1]?.first) == "host", "\(request)")
+      let response = try fields(client.messages(stream, i + 2)[i + 1])
+      #expect(response[7] != nil && text(response[1]?.first) == "host", "\(request)")
     }
     for name in ["etcdserverpb.Compare.CompareResult", "etcdserverpb.Compare.EQUAL", "mvccpb.KeyValue.lease"] {
       #expect(try fields(client.messages(try client.open(reflection("v1"), asking(4, name)), 1)[0])[4] != nil)
@@ -143,8 +143,8 @@ import Testing
     let held = Int(server.metrics.reduce(0) { $0 + $1.messageBytesSent } - before)
     #expect(held > HTTP2Limits().heldBytes / 2 && held < HTTP2Limits().heldBytes + 2 * size, "\(held)")
     try client.open(window: 1 << 30, id)
-    let answer = try client.answer(id)
-    #expect(answer.status == .ok && answer.data.count == (count + 1) * size)
+    let response = try client.response(id)
+    #expect(response.status == .ok && response.data.count == (count + 1) * size)
   }
 
   // MARK: - Limits
@@ -173,10 +173,10 @@ import Testing
         let silent = try GRPCSocket(server)
         // A ping may come before a slow response, and `call` would drop it.
         let put = try silent.open(GRPCPath.put, putBody("k", [1]))
-        while silent.answers[put]?.isEnded != true, let frame = try silent.step() {
+        while silent.responses[put]?.isEnded != true, let frame = try silent.step() {
           if frame.kind == HTTP2Frame.Kind.ping { pings += 1 }
         }
-        #expect(silent.answers[put]?.status == .ok)
+        #expect(silent.responses[put]?.status == .ok)
         return silent
       }
       while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
@@ -190,7 +190,7 @@ import Testing
           #expect(frame.flags == 0)
           try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
         }
-        #expect(try honest.answer(get).status == .ok)
+        #expect(try honest.response(get).status == .ok)
         #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
       }
     }
@@ -238,9 +238,9 @@ import Testing
     var expected = [0, 0]
     for (path, body) in [(GRPCPath.put, put), (GRPCPath.range, rangeBody("k")), (GRPCPath.rangeStream, rangeBody("k"))]
     {
-      let answer = try client.call(path, body)
+      let response = try client.call(path, body)
       expected[0] += body.count
-      expected[1] += answer.messages.reduce(0) { $0 + $1.count }
+      expected[1] += response.messages.reduce(0) { $0 + $1.count }
     }
     // Bytes are counted at the end of the batch that sent the response, so one more call makes them visible.
     _ = try client.call(GRPCPath.range, [0x0a, 0x7f])

@@ -16,7 +16,7 @@ func grpcMessage(_ body: [UInt8], packed: Bool = false) -> [UInt8] {
 }
 
 /// The headers and data received on a stream.
-struct GRPCAnswer {
+struct GRPCResponse {
   var fields: [String: String] = [:]
   var data: [UInt8] = []
   var isEnded = false
@@ -43,7 +43,7 @@ struct GRPCAnswer {
 final class GRPCSocket {
   let socket: PlainSocket
   private let inflater: OpaquePointer
-  private(set) var answers: [UInt32: GRPCAnswer] = [:]
+  private(set) var responses: [UInt32: GRPCResponse] = [:]
   private(set) var goAway: (code: HTTP2Error, text: String)?
   private(set) var pongs = 0
   var opensWindows = true
@@ -133,20 +133,20 @@ final class GRPCSocket {
     case HTTP2Frame.Kind.settings where frame.flags & 1 == 0:
       try send(HTTP2Frame(kind: HTTP2Frame.Kind.settings, flags: 1))
     case HTTP2Frame.Kind.headers:
-      for (name, value) in inflate(frame.payload) { answers[id, default: GRPCAnswer()].fields[name] = value }
+      for (name, value) in inflate(frame.payload) { responses[id, default: GRPCResponse()].fields[name] = value }
     case HTTP2Frame.Kind.data:
-      answers[id, default: GRPCAnswer()].data += frame.payload
+      responses[id, default: GRPCResponse()].data += frame.payload
       if opensWindows, !frame.payload.isEmpty { try open(window: UInt32(frame.payload.count), id) }
     case HTTP2Frame.Kind.reset:
       let code: UInt32 = frame.payload.reduce(0) { $0 << 8 | UInt32($1) }
-      answers[id, default: GRPCAnswer()].resetCode = HTTP2Error(wire: code)
+      responses[id, default: GRPCResponse()].resetCode = HTTP2Error(wire: code)
     case HTTP2Frame.Kind.ping where frame.flags & 1 == 1: pongs += 1
     case HTTP2Frame.Kind.goAway:
       let code = frame.payload[4..<8].reduce(0) { $0 << 8 | UInt32($1) }
       goAway = (HTTP2Error(wire: code), String(decoding: frame.payload[8...], as: UTF8.self))
     default: break
     }
-    if frame.kind <= HTTP2Frame.Kind.headers, frame.flags & 1 == 1 { answers[id, default: GRPCAnswer()].isEnded = true }
+    if frame.kind <= HTTP2Frame.Kind.headers, frame.flags & 1 == 1 { responses[id, default: GRPCResponse()].isEnded = true }
   }
 
   func open(window: UInt32, _ id: UInt32) throws {
@@ -182,23 +182,23 @@ final class GRPCSocket {
   }
 
   /// Waits for the complete response on a stream.
-  func answer(_ id: UInt32) throws -> GRPCAnswer {
-    while answers[id]?.isEnded != true, answers[id]?.resetCode == nil {
+  func response(_ id: UInt32) throws -> GRPCResponse {
+    while responses[id]?.isEnded != true, responses[id]?.resetCode == nil {
       guard try step() != nil else { throw SocketError(what: "the connection ended before stream \(id)", code: 0) }
     }
-    return answers[id] ?? GRPCAnswer()
+    return responses[id] ?? GRPCResponse()
   }
 
   /// Waits until the stream has `count` messages or ends, and returns its messages.
   func messages(_ id: UInt32, _ count: Int) throws -> [[UInt8]] {
-    while (answers[id]?.messages.count ?? 0) < count, answers[id]?.isEnded != true {
+    while (responses[id]?.messages.count ?? 0) < count, responses[id]?.isEnded != true {
       guard try step() != nil else { throw SocketError(what: "the connection ended before stream \(id)", code: 0) }
     }
-    return answers[id]?.messages ?? []
+    return responses[id]?.messages ?? []
   }
 
-  func call(_ path: String, _ body: [UInt8], _ more: [(String, String)] = []) throws -> GRPCAnswer {
-    try answer(try open(path, body, more))
+  func call(_ path: String, _ body: [UInt8], _ more: [(String, String)] = []) throws -> GRPCResponse {
+    try response(try open(path, body, more))
   }
 
   /// Reads until the server closes the connection.

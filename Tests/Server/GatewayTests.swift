@@ -24,13 +24,13 @@ private func ask(_ server: RunningServer, _ request: String) throws -> String {
   return try socket.text()
 }
 
-private func codes(_ answers: String) -> [Substring] {
-  answers.components(separatedBy: "HTTP/1.1 ").dropFirst().map { $0.prefix(3) }
+private func codes(_ responses: String) -> [Substring] {
+  responses.components(separatedBy: "HTTP/1.1 ").dropFirst().map { $0.prefix(3) }
 }
 
 /// The lines of the responses, without those that vary between runs.
-private func settled(_ answers: String) -> [Substring] {
-  answers.split(separator: "\r\n").filter { !$0.hasPrefix("Date: ") }
+private func settled(_ responses: String) -> [Substring] {
+  responses.split(separator: "\r\n").filter { !$0.hasPrefix("Date: ") }
 }
 
 extension PlainSocket {
@@ -88,11 +88,11 @@ extension PlainSocket {
       #expect(codes(try ask(server, post("kv/put", #"{"key":"\#(base64("k\(i)"))","value":"\#(value)"}"#))) == ["200"])
     }
     for request in [post("maintenance/snapshot", "{}"), post("maintenance/snapshot", "")] {
-      let answers = try ask(server, request + post("kv/range", #"{"key":"a2V5"}"#))
-      #expect(codes(answers) == ["200", "200"])
+      let responses = try ask(server, request + post("kv/range", #"{"key":"a2V5"}"#))
+      #expect(codes(responses) == ["200", "200"])
       var file = Data()
       var left: [Int] = []
-      for line in answers.components(separatedBy: #"{"result":"#).dropFirst() {
+      for line in responses.components(separatedBy: #"{"result":"#).dropFirst() {
         let blob = try #require(line.components(separatedBy: #""blob":""#).last?.prefix { $0 != "\"" })
         let bytes = try #require(Data(base64Encoded: String(blob)))
         #expect(!bytes.isEmpty && bytes.count <= 32 << 10)
@@ -109,20 +109,20 @@ extension PlainSocket {
     try socket.send(post("maintenance/snapshot", "{}"))
     _ = try socket.receive(exactly: 1_000)
     withExtendedLifetime(socket) {}
-    let refused = try ask(server, post("maintenance/snapshot", "["))
-    #expect(codes(refused) == ["500"])
+    let rejected = try ask(server, post("maintenance/snapshot", "["))
+    #expect(codes(rejected) == ["500"])
   }
 
   @Test func manyPipelinedWritesAreAnsweredInOrder() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let requests = (1...300).map { post("kv/put", #"{"key":"a2V5","value":"\#(base64("\($0)"))"}"#) }
-    let answers = try ask(server, requests.joined() + post("kv/range", #"{"key":"a2V5"}"#))
-    #expect(codes(answers).count == 301 && codes(answers).allSatisfy { $0 == "200" })
-    let parts = answers.components(separatedBy: #""revision":""#).dropFirst()
+    let responses = try ask(server, requests.joined() + post("kv/range", #"{"key":"a2V5"}"#))
+    #expect(codes(responses).count == 301 && codes(responses).allSatisfy { $0 == "200" })
+    let parts = responses.components(separatedBy: #""revision":""#).dropFirst()
     let revisions = parts.compactMap { Int($0.prefix { $0 != "\"" }) }
     #expect(revisions == Array(2...301) + [301])
-    #expect(answers.hasSuffix(#""version":"300","value":"MzAw"}],"count":"1"}"#))
+    #expect(responses.hasSuffix(#""version":"300","value":"MzAw"}],"count":"1"}"#))
   }
 
   @Test func invalidRequestsGetTheMatchingHTTPStatus() throws {
@@ -142,8 +142,8 @@ extension PlainSocket {
       ("PUT /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}", "405"),
       (post("watch", "["), "500"), (post("lease/keepalive", #"{"ID":{}}"#), "500"),
     ] {
-      let answer = try ask(server, request)
-      #expect(codes(answer) == [code[...]], "\(request.prefix(80)): \(answer.prefix(80))")
+      let response = try ask(server, request)
+      #expect(codes(response) == [code[...]], "\(request.prefix(80)): \(response.prefix(80))")
     }
     // The client waits for 100 Continue before it sends the body.
     let socket = try PlainSocket(server.port)
@@ -213,10 +213,10 @@ extension PlainSocket {
       usleep(300)
       try socket.send(Array(bytes[cut...]))
       socket.finishSending()
-      let answer = try socket.text()
-      #expect(codes(answer) == ["200", "400"], "cut at \(cut)")
-      #expect(answer.components(separatedBy: #""ID":"7","TTL":"100"}}"#).count == 3, "cut at \(cut): \(answer)")
-      #expect(answer.contains(#""ID":"9"}}"#) && answer.contains("\r\n0\r\n\r\nHTTP/1.1 400"), "cut at \(cut)")
+      let response = try socket.text()
+      #expect(codes(response) == ["200", "400"], "cut at \(cut)")
+      #expect(response.components(separatedBy: #""ID":"7","TTL":"100"}}"#).count == 3, "cut at \(cut): \(response)")
+      #expect(response.contains(#""ID":"9"}}"#) && response.contains("\r\n0\r\n\r\nHTTP/1.1 400"), "cut at \(cut)")
     }
     // Sends more messages than may be in flight at once.
     let many = try ask(server, post("lease/keepalive", String(repeating: #"{"ID":7}"#, count: 1_000)))
@@ -237,9 +237,9 @@ extension PlainSocket {
       #expect(codes(try ask(server, put)) == ["200"])
     }
     let query = post("kv/range", #"{"key":"aw==","range_end":"bA=="}"#)
-    let answer = try ask(server, query + post("kv/range", #"{"key":"bg=="}"#))
-    #expect(codes(answer) == ["200", "200"] && answer.contains("Transfer-Encoding: chunked"))
-    let body = answer.components(separatedBy: "\r\n\r\n")[1]
+    let response = try ask(server, query + post("kv/range", #"{"key":"bg=="}"#))
+    #expect(codes(response) == ["200", "200"] && response.contains("Transfer-Encoding: chunked"))
+    let body = response.components(separatedBy: "\r\n\r\n")[1]
     var text = ""
     var lines = body.components(separatedBy: "\r\n")[...]
     while let size = lines.popFirst().flatMap({ Int($0, radix: 16) }), size > 0, let data = lines.popFirst() {

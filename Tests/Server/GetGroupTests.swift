@@ -43,7 +43,7 @@ import Testing
         requests.indices.flatMap { client.request(UInt32(2 * $0 + 1), GRPCPath.range, requests[$0]) })
       for (i, request) in requests.enumerated() {
         let (together, alone) = (
-          try client.answer(UInt32(2 * i + 1)), try single.call(GRPCPath.range, request + unknown)
+          try client.response(UInt32(2 * i + 1)), try single.call(GRPCPath.range, request + unknown)
         )
         #expect(together.status == .ok && together.messages == alone.messages)
       }
@@ -75,7 +75,7 @@ import Testing
       let bytes = zip(clients, calls).map { $0.request(id, $1.0, $1.1) }
       for (client, request) in zip(clients, bytes) { try client.socket.send(request) }
       for (client, (path, body)) in zip(clients, calls) {
-        let (together, alone) = (try client.answer(id), try single.call(path, body + unknown))
+        let (together, alone) = (try client.response(id), try single.call(path, body + unknown))
         #expect(together.status == .ok && together.messages == alone.messages)
       }
     }
@@ -117,8 +117,8 @@ import Testing
       (GRPCPath.txn, txn + field(2, field(1, strict)), false),
     ]
     try client.socket.send(calls.indices.flatMap { client.request(UInt32(2 * $0 + 1), calls[$0].0, calls[$0].1) })
-    for (i, call) in calls.enumerated() where call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == .ok) }
+    for (i, call) in calls.enumerated() where call.2 { #expect(try client.response(UInt32(2 * i + 1)).status == .ok) }
     cluster.servers[0].stop(within_ms: 1_000)
-    for (i, call) in calls.enumerated() where !call.2 { #expect(try client.answer(UInt32(2 * i + 1)).status == .unavailable) }
+    for (i, call) in calls.enumerated() where !call.2 { #expect(try client.response(UInt32(2 * i + 1)).status == .unavailable) }
   }
 }

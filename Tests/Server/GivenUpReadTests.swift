@@ -55,8 +55,8 @@ import Testing
     for (method, body) in [(NeedletailTransport.Method.range, sorted), (.txn, longTransaction)] {
       let requests = frame(method, body, stream: 3) + frame(.range, rangeBody("k"), stream: 5)
       try socket.send(requests + frame(.cancel, [], stream: 3))
-      let answers = try [socket.frame().header, socket.frame().header].sorted { $0.stream < $1.stream }
-      #expect(answers.map(\.stream) == [3, 5] && answers.map(\.code) == [.cancelled, .ok])
+      let responses = try [socket.frame().header, socket.frame().header].sorted { $0.stream < $1.stream }
+      #expect(responses.map(\.stream) == [3, 5] && responses.map(\.code) == [.cancelled, .ok])
     }
     #expect(server.hasReaders(0))
   }
@@ -84,7 +84,7 @@ import Testing
     for (path, body, rpc) in [(GRPCPath.range, sorted, RPC.range), ("/etcdserverpb.KV/Txn", longTransaction, .txn)] {
       let long = try client.open(path, body)
       #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
-      #expect(client.answers[long]?.isEnded != true)
+      #expect(client.responses[long]?.isEnded != true)
       try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: long, payload: bigEndian(HTTP2Error.cancel.rawValue)))
       #expect(wasCancelled(server, rpc))
     }

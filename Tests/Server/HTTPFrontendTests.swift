@@ -13,14 +13,14 @@ import Testing
     return try socket.text()
   }
 
-  private func statusLine(_ answer: String) -> Substring { answer.prefix { $0 != "\r\n" } }
+  private func statusLine(_ response: String) -> Substring { response.prefix { $0 != "\r\n" } }
 
-  private func undated(_ answer: String) -> [Substring] {
-    answer.split(separator: "\r\n").filter { !$0.hasPrefix("Date: ") }
+  private func undated(_ response: String) -> [Substring] {
+    response.split(separator: "\r\n").filter { !$0.hasPrefix("Date: ") }
   }
 
-  private func body(_ answer: String) -> String {
-    answer.range(of: "\r\n\r\n").map { String(answer[$0.upperBound...]) } ?? ""
+  private func body(_ response: String) -> String {
+    response.range(of: "\r\n\r\n").map { String(response[$0.upperBound...]) } ?? ""
   }
 
   @Test(arguments: reactorKinds) func endpointsAreServedAndInvalidRequestsRejected(_ kind: ReactorKind) throws {
@@ -55,8 +55,8 @@ import Testing
       "/..//x/": "/x/",
     ]
     for (odd, clean) in paths {
-      let answer = try ask(server, "GET \(odd) HTTP/1.1\r\nHost: x\r\n\r\n")
-      #expect(statusLine(answer).contains("301") && answer.contains("\r\nLocation: \(clean)\r\n"), "\(odd): \(answer)")
+      let response = try ask(server, "GET \(odd) HTTP/1.1\r\nHost: x\r\n\r\n")
+      #expect(statusLine(response).contains("301") && response.contains("\r\nLocation: \(clean)\r\n"), "\(odd): \(response)")
     }
     for path in ["/", "/version/", "/a.b/..c"] {
       #expect(statusLine(try ask(server, "GET \(path) HTTP/1.1\r\nHost: x\r\n\r\n")).contains("404"))

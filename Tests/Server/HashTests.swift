@@ -9,7 +9,7 @@ import Testing
 @testable import NeedletailMember
 
 extension RunningNode {
-  func hashKV(_ revision: Int64 = 0) throws -> NodeAnswer {
+  func hashKV(_ revision: Int64 = 0) throws -> NodeResponse {
     let address = sink.address()
     let body = HashKVRequest(revision).encoded()
     try RunningNode.call(body) { (body) throws(StatusError) in try node.server.hashKV(body, reply: address) }
@@ -17,9 +17,9 @@ extension RunningNode {
   }
 
   func hash(_ revision: Int64 = 0) throws -> HashResponse {
-    let answer = try hashKV(revision)
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try HashResponse($0) }
+    let response = try hashKV(revision)
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try HashResponse($0) }
   }
 
   func hashOfEverything() throws -> HashResponse {
@@ -47,18 +47,18 @@ extension RunningNode {
     #expect(try running.hash(100).hash != newest.hash)
     #expect(
       try running.hashKV(204)
-        == NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
+        == NodeResponse(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
     _ = try running.compact(150)
     #expect(
       try running.hashKV(149)
-        == NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
+        == NodeResponse(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
     #expect(try running.hash(150).compactRevision == 150)
-    let refusal = #expect(throws: StatusError.self) {
+    let rejection = #expect(throws: StatusError.self) {
       try RunningNode.call([0xff]) { (body) throws(StatusError) in
         try running.node.server.hashKV(body, reply: running.sink.address())
       }
     }
-    #expect(refusal?.code == .invalidArgument)
+    #expect(rejection?.code == .invalidArgument)
     let everything = try running.hashOfEverything()
     #expect(everything.hash != 0 && everything.compactRevision == 0 && everything.hashRevision == 0)
     running.node.stop()
@@ -106,8 +106,8 @@ extension RunningNode {
     _ = try client.compact(120, physical: false)
     func hashes(_ client: BlockingClient) throws -> [UInt32] {
       try [Int64(0), 120, 200].map { revision in
-        let answer = client.callAll(.hashKV, HashKVRequest(revision).encoded())[0].result
-        return try decode(try answer.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }.hash
+        let response = client.callAll(.hashKV, HashKVRequest(revision).encoded())[0].result
+        return try decode(try response.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }.hash
       }
     }
     let expected = try hashes(client)

@@ -101,7 +101,7 @@ import Testing
     let first = try RunningServer(kind, directory: filled)
     _ = try fill(first)
     first.stop()
-    var answers: [[[UInt8]]] = []
+    var responses: [[[UInt8]]] = []
     for limit in [Int.max, 1, 60_000] {
       // Each server gets a copy of one store, because every start begins a new term, which responses contain.
       let copy = temporary.path + "/\(limit)"
@@ -113,12 +113,12 @@ import Testing
       let socket = try greeted(server)
       let revision = try body(socket, RangeRequest(.key([1]))).withUnsafeBytes { try RangeResponse($0) }.header.revision
       #expect(revision == Int64(LargeRangeTests.count / 100 + 3))
-      answers.append(try requests(revision).map { try body(socket, $0) })
+      responses.append(try requests(revision).map { try body(socket, $0) })
       #expect(server.hasReaders(0), "all readers are given back")
     }
-    #expect(answers[0].count == 19 && answers[0][0].count > 1_200_000)
-    for (at, answer) in answers[0].enumerated() {
-      #expect(answers[1][at] == answer && answers[2][at] == answer, "request \(at)")
+    #expect(responses[0].count == 19 && responses[0][0].count > 1_200_000)
+    for (at, response) in responses[0].enumerated() {
+      #expect(responses[1][at] == response && responses[2][at] == response, "request \(at)")
     }
   }
 
@@ -190,8 +190,8 @@ import Testing
       let (header, body) = try socket.frame()
       #expect(header.code == .ok && streams.insert(header.stream).inserted)
       guard header.stream <= 2 else { continue }
-      let answer = try body.withUnsafeBytes { try RangeResponse($0) }
-      #expect(answer.count == Int64(answer.kvs.count) && answer.count > 2_000 && !answer.more)
+      let response = try body.withUnsafeBytes { try RangeResponse($0) }
+      #expect(response.count == Int64(response.kvs.count) && response.count > 2_000 && !response.more)
     }
     #expect(try socket.isAtEnd())
   }
@@ -218,8 +218,8 @@ import Testing
     usleep(200_000)
     let (header, body) = try socket.frame()
     #expect(header.stream == 1 && header.code == .ok)
-    let answer = try body.withUnsafeBytes { try RangeResponse($0) }
-    #expect(answer.count == Int64(answer.kvs.count) && answer.count > 2_000)
+    let response = try body.withUnsafeBytes { try RangeResponse($0) }
+    #expect(response.count == Int64(response.kvs.count) && response.count > 2_000)
     var revisions: [Int64] = []
     while revisions.count < 30 {
       let (header, body) = try socket.frame()

@@ -11,23 +11,23 @@ import Testing
 extension RunningNode {
   private func lease(
     _ body: [UInt8], _ run: (UnsafeRawBufferPointer, ReplyAddress) throws(StatusError) -> Void
-  ) throws -> NodeAnswer {
+  ) throws -> NodeResponse {
     let address = sink.address()
     do {
       try RunningNode.call(body) { (body) throws(StatusError) in try run(body, address) }
     } catch let error as StatusError {
-      return NodeAnswer(status: error.code, body: Bytes(error.message.utf8))
+      return NodeResponse(status: error.code, body: Bytes(error.message.utf8))
     }
     return try #require(sink.wait(for: address))
   }
 
-  func grant(_ ttl: Int64, id: Int64 = 0) throws -> NodeAnswer {
+  func grant(_ ttl: Int64, id: Int64 = 0) throws -> NodeResponse {
     try lease(LeaseGrantRequest(ttl: ttl, id: id).encoded()) { (body, address) throws(StatusError) in
       try node.server.grantLease(body, reply: address)
     }
   }
 
-  func revoke(_ id: Int64) throws -> NodeAnswer {
+  func revoke(_ id: Int64) throws -> NodeResponse {
     try lease(LeaseRequest(id).encoded()) { (body, address) throws(StatusError) in
       try node.server.revokeLease(body, reply: address)
     }
@@ -48,18 +48,18 @@ extension RunningNode {
   }
 
   func leaseIDs() throws -> [Int64] {
-    let answer = try lease([]) { (body, address) throws(StatusError) in
+    let response = try lease([]) { (body, address) throws(StatusError) in
       try node.server.submitLeaseRequest(.leaseLeases, body, reply: address)
     }
-    return try answer.body.withUnsafeBytes { try LeaseListResponse($0) }.ids
+    return try response.body.withUnsafeBytes { try LeaseListResponse($0) }.ids
   }
 
-  func read(_ answer: NodeAnswer) throws -> LeaseResponse {
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try LeaseResponse($0) }
+  func read(_ response: NodeResponse) throws -> LeaseResponse {
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try LeaseResponse($0) }
   }
 
-  func put(_ key: Bytes, lease: Int64) throws -> NodeAnswer {
+  func put(_ key: Bytes, lease: Int64) throws -> NodeResponse {
     try #require(sink.wait(for: try propose(put: key, [1], lease: lease)))
   }
 }
@@ -83,15 +83,15 @@ extension RunningNode {
     #expect(try running.read(try running.grant(-7, id: -5)).ttl == 50)
     #expect(
       try running.grant(10, id: 5)
-        == NodeAnswer(
+        == NodeResponse(
           status: .failedPrecondition, body: Bytes("etcdserver: lease already exists".utf8)))
     #expect(
       try running.grant(9_000_000_001)
-        == NodeAnswer(
+        == NodeResponse(
           status: .outOfRange, body: Bytes("etcdserver: too large lease TTL".utf8)))
     #expect(
       try running.put([1], lease: 77)
-        == NodeAnswer(
+        == NodeResponse(
           status: .notFound, body: Bytes("etcdserver: requested lease not found".utf8)))
     #expect(try running.put([2], lease: granted.id).status == .ok)
     #expect(try running.put([1], lease: granted.id).status == .ok)
@@ -110,7 +110,7 @@ extension RunningNode {
     #expect(try running.everything().isEmpty)
     #expect(
       try running.revoke(granted.id)
-        == NodeAnswer(
+        == NodeResponse(
           status: .notFound, body: Bytes("etcdserver: requested lease not found".utf8)))
     #expect(try running.keepAlive(granted.id).ttl == 0)
     running.node.stop()
@@ -291,11 +291,11 @@ extension RunningNode {
     let directory = try TemporaryDirectory()
     // Leases with the default minimum could expire before they are renewed.
     let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }
-    let tooLarge = NodeAnswer(status: .outOfRange, body: Bytes("etcdserver: too large lease TTL".utf8))
+    let tooLarge = NodeResponse(status: .outOfRange, body: Bytes("etcdserver: too large lease TTL".utf8))
     for ttl in [Int64.max, 18_446_744_073, 9_000_000_001] { #expect(try running.grant(ttl) == tooLarge) }
     for (id, ttl, granted) in [(Int64.max, Int64(9_000_000_000), Int64(9_000_000_000)), (.min, .min, 50), (-1, 0, 50)] {
-      let answer = try running.read(running.grant(ttl, id: id))
-      #expect(answer.id == id && answer.ttl == granted)
+      let response = try running.read(running.grant(ttl, id: id))
+      #expect(response.id == id && response.ttl == granted)
       #expect(try running.keepAlive(id).ttl == granted)
       #expect(try running.timeToLive(id).grantedTTL == granted)
     }

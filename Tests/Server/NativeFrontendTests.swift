@@ -33,8 +33,8 @@ import Testing
       try socket.send(Array(requests[cut...]))
       _ = try socket.frame()
       // Responses may arrive in any order, because the put waits for the disk.
-      let answers = [try socket.frame(), try socket.frame()].sorted { $0.header.stream < $1.header.stream }
-      #expect(answers.map(\.header.stream) == [1, 2] && answers.allSatisfy { $0.header.code == .ok }, "cut at \(cut)")
+      let responses = [try socket.frame(), try socket.frame()].sorted { $0.header.stream < $1.header.stream }
+      #expect(responses.map(\.header.stream) == [1, 2] && responses.allSatisfy { $0.header.code == .ok }, "cut at \(cut)")
       try socket.send(frame(.range, rangeBody("key"), stream: 3))
       let (header, body) = try socket.frame()
       #expect(header.code == .ok && header.stream == 3)
@@ -152,8 +152,8 @@ import Testing
       let header = try socket.frame().header
       #expect(header.stream == UInt32(stream) && header.code == .ok)
     }
-    let refusal = try socket.frame().header
-    #expect(refusal.stream == 0 && refusal.code == .invalidArgument)
+    let rejection = try socket.frame().header
+    #expect(rejection.stream == 0 && rejection.code == .invalidArgument)
   }
 
   @Test(arguments: kinds) func anInvalidRequestFailsOnlyItsOwnStream(_ kind: ReactorKind) throws {

@@ -152,27 +152,27 @@ import Testing
     disk.set(.full)
     var taken: [Bytes] = []
     var unknown: [Bytes] = []
-    var refused = 0
-    for i in 0..<200 where refused < 5 {
+    var rejected = 0
+    for i in 0..<200 where rejected < 5 {
       let key = Bytes("during-\(i)".utf8)
       do {
         let address = try running.propose(put: key, Bytes(repeating: 2, count: 3000))
-        let answer = try #require(running.sink.wait(for: address))
-        switch answer.status {
+        let response = try #require(running.sink.wait(for: address))
+        switch response.status {
         case .ok: taken.append(key)
         case .resourceExhausted:
-          #expect(answer.text == StatusError.noSpace.message)
-          refused += 1
+          #expect(response.text == StatusError.noSpace.message)
+          rejected += 1
         default:
-          #expect(answer.text == StatusError.timedOut.message)
+          #expect(response.text == StatusError.timedOut.message)
           unknown.append(key)
         }
       } catch let error as StatusError {
         #expect(error == .noSpace)
-        refused += 1
+        rejected += 1
       }
     }
-    #expect(refused == 5 && !taken.isEmpty)
+    #expect(rejected == 5 && !taken.isEmpty)
     #expect(try running.everything().count >= 5 + taken.count)
     disk.set(.working)
     var isBack = false
@@ -251,8 +251,8 @@ import Testing
     _ = try running.put(Bytes("first".utf8), [1])
     disk.set(.full)
     var open: [ReplyAddress] = []
-    var refused = 0
-    for i in 0..<400 where refused == 0 {
+    var rejected = 0
+    for i in 0..<400 where rejected == 0 {
       do {
         open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000)))
         // One at a time, until the file is full.
@@ -266,10 +266,10 @@ import Testing
         }
       } catch let error as StatusError {
         #expect(error == .noSpace)
-        refused += 1
+        rejected += 1
       }
     }
-    #expect(refused == 1 && open.count > 1)
+    #expect(rejected == 1 && open.count > 1)
     let stalled = try #require(open.last)
     #expect(running.sink.wait(for: stalled, seconds: 0.3) == nil)
     #expect(try running.range(Bytes("first".utf8)).kvs.count == 1)
@@ -306,9 +306,9 @@ import Testing
           break
         }
       }
-      let timedOut = NodeAnswer(status: .unavailable, body: Bytes("etcdserver: request timed out".utf8))
-      let answers = open.map { running.sink.wait(for: $0) }
-      #expect(answers.last == timedOut && answers.allSatisfy { $0 == timedOut || $0?.status == .ok })
+      let timedOut = NodeResponse(status: .unavailable, body: Bytes("etcdserver: request timed out".utf8))
+      let responses = open.map { running.sink.wait(for: $0) }
+      #expect(responses.last == timedOut && responses.allSatisfy { $0 == timedOut || $0?.status == .ok })
       disk.set(.working)
       let deadline = Date().addingTimeInterval(20)
       while try running.everything().count < open.count + 1, Date() < deadline { usleep(2_000) }

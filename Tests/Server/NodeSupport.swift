@@ -14,16 +14,16 @@ import Testing
 
 typealias Bytes = [UInt8]
 
-struct NodeAnswer: Sendable, Equatable {
+struct NodeResponse: Sendable, Equatable {
   var status: StatusCode
   var body: Bytes
   var text: String { String(decoding: body, as: UTF8.self) }
 }
 
 /// Sendable: guarded by its monitor. A duplicate response is recorded as a failure.
-final class AnswerBox: ReplySink, @unchecked Sendable {
+final class ResponseBox: ReplySink, @unchecked Sendable {
   private let monitor = Monitor()
-  private var answers: [UInt32: NodeAnswer] = [:]
+  private var responses: [UInt32: NodeResponse] = [:]
   private var duplicates = 0
   private var nextStream: UInt32 = 0
   /// Receives the messages of streams.
@@ -32,9 +32,9 @@ final class AnswerBox: ReplySink, @unchecked Sendable {
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16) { streams.deliver(delivery) }
 
   func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
-    let answer = NodeAnswer(status: StatusCode(wire: status), body: Bytes(body))
+    let response = NodeResponse(status: StatusCode(wire: status), body: Bytes(body))
     monitor.locked {
-      if answers.updateValue(answer, forKey: address.stream) != nil { duplicates += 1 }
+      if responses.updateValue(response, forKey: address.stream) != nil { duplicates += 1 }
       monitor.signal()
     }
   }
@@ -48,15 +48,15 @@ final class AnswerBox: ReplySink, @unchecked Sendable {
   }
 
   /// Returns nil if no response arrives in time.
-  func wait(for address: ReplyAddress, seconds: Double = 20) -> NodeAnswer? {
+  func wait(for address: ReplyAddress, seconds: Double = 20) -> NodeResponse? {
     let deadline = Date().addingTimeInterval(seconds)
     return monitor.locked {
-      while answers[address.stream] == nil, Date() < deadline { monitor.wait(atMost_ms: 100) }
-      return answers[address.stream]
+      while responses[address.stream] == nil, Date() < deadline { monitor.wait(atMost_ms: 100) }
+      return responses[address.stream]
     }
   }
 
-  var count: Int { monitor.locked { answers.count } }
+  var count: Int { monitor.locked { responses.count } }
   var duplicateCount: Int { monitor.locked { duplicates } }
 }
 
@@ -86,7 +86,7 @@ final class FailureBox: @unchecked Sendable {
 /// A running node with blocking calls.
 final class RunningNode {
   let node: Node
-  let sink = AnswerBox()
+  let sink = ResponseBox()
   let failures = FailureBox()
 
   static let quiet: Logger = {
@@ -145,9 +145,9 @@ final class RunningNode {
   }
 
   func put(_ key: Bytes, _ value: Bytes, prevKV: Bool = false) throws -> PutResponse {
-    let answer = try #require(sink.wait(for: try propose(put: key, value, prevKV: prevKV)))
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try PutResponse($0) }
+    let response = try #require(sink.wait(for: try propose(put: key, value, prevKV: prevKV)))
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try PutResponse($0) }
   }
 
   func delete(_ key: Bytes, _ end: Bytes = [], prevKV: Bool = false) throws -> DeleteRangeResponse {
@@ -162,9 +162,9 @@ final class RunningNode {
       }
     }
     try RunningNode.call(body) { (body) throws(StatusError) in try node.server.deleteRange(body, reply: address) }
-    let answer = try #require(sink.wait(for: address))
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try DeleteRangeResponse($0) }
+    let response = try #require(sink.wait(for: address))
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try DeleteRangeResponse($0) }
   }
 
   func range(_ key: Bytes, _ end: Bytes = [], _ adjust: (inout RangeRequestView) -> Void = { _ in }) throws
@@ -196,8 +196,8 @@ final class RunningNode {
 
   /// Everything the store holds.
   func everything() throws -> [Bytes: Bytes] {
-    let answer = try range([0], [0])
-    return Dictionary(uniqueKeysWithValues: answer.kvs.map { ($0.key, $0.value) })
+    let response = try range([0], [0])
+    return Dictionary(uniqueKeysWithValues: response.kvs.map { ($0.key, $0.value) })
   }
 
   static func call(_ body: Bytes, _ run: (UnsafeRawBufferPointer) throws(StatusError) -> Void) throws {

@@ -62,13 +62,13 @@ import Testing
           }
           if open.count >= 200 || i == each - 1 {
             for address in open {
-              guard let answer = shared.sink.wait(for: address), answer.status == .ok,
-                let response = try? answer.body.withUnsafeBytes({ try PutResponse($0) })
+              guard let response = shared.sink.wait(for: address), response.status == .ok,
+                let decoded = try? response.body.withUnsafeBytes({ try PutResponse($0) })
               else {
-                Issue.record("no answer")
+                Issue.record("no response")
                 continue
               }
-              revisions.add(response.header.revision)
+              revisions.add(decoded.header.revision)
             }
             open = []
           }
@@ -189,7 +189,7 @@ import Testing
       $0.requestLimit = 10_000
       $0.log.segmentSize = 4 << 20
     }
-    func expectRefusal(_ error: StatusError, _ body: () throws -> Void, line: Int = #line) {
+    func expectRejection(_ error: StatusError, _ body: () throws -> Void, line: Int = #line) {
       do {
         try body()
         Issue.record("line \(line): not refused")
@@ -202,14 +202,14 @@ import Testing
     // The election commits an entry too, at a time of its own. A put waits for it.
     _ = try running.put([2], [2])
     let committed = running.node.status.committed.load(ordering: .relaxed)
-    expectRefusal(.emptyKey) { _ = try running.propose(put: [], [1]) }
-    expectRefusal(.requestTooLarge) { _ = try running.propose(put: [1], Bytes(repeating: 0, count: 10_000)) }
-    expectRefusal(.emptyKey) { _ = try running.delete([]) }
-    expectRefusal(.emptyKey) { _ = try running.range([]) }
-    expectRefusal(.futureRevision) { _ = try running.range([1]) { $0.revision = 99 } }
-    expectRefusal(.invalidSortOption) { _ = try running.range([1]) { $0.rawSortOrder = 3 } }
-    expectRefusal(.invalidSortOption) { _ = try running.range([1]) { $0.rawSortTarget = -1 } }
-    expectRefusal(.valueProvided) {
+    expectRejection(.emptyKey) { _ = try running.propose(put: [], [1]) }
+    expectRejection(.requestTooLarge) { _ = try running.propose(put: [1], Bytes(repeating: 0, count: 10_000)) }
+    expectRejection(.emptyKey) { _ = try running.delete([]) }
+    expectRejection(.emptyKey) { _ = try running.range([]) }
+    expectRejection(.futureRevision) { _ = try running.range([1]) { $0.revision = 99 } }
+    expectRejection(.invalidSortOption) { _ = try running.range([1]) { $0.rawSortOrder = 3 } }
+    expectRejection(.invalidSortOption) { _ = try running.range([1]) { $0.rawSortTarget = -1 } }
+    expectRejection(.valueProvided) {
       var request = PutRequestView()
       request.ignoreValue = true
       let key: Bytes = [1]
@@ -235,7 +235,7 @@ import Testing
     _ = try running.put([2], [2])
     #expect(running.node.status.committed.load(ordering: .relaxed) == committed + 1 && running.sink.count == 2)
     running.node.stop()
-    expectRefusal(.stopped) { _ = try running.propose(put: [1], [1]) }
+    expectRejection(.stopped) { _ = try running.propose(put: [1], [1]) }
   }
 }
 

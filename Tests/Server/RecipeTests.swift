@@ -37,17 +37,17 @@ private final class Caller {
 
   func cancel(_ stream: UInt32) throws { try socket.send(frame(.cancel, [], stream: stream)) }
 
-  func answer(_ stream: UInt32) throws -> NodeAnswer {
+  func response(_ stream: UInt32) throws -> NodeResponse {
     let (header, body) = try socket.frame()
     #expect(header.stream == stream)
-    return NodeAnswer(status: header.code, body: body)
+    return NodeResponse(status: header.code, body: body)
   }
 
-  func call(_ method: Method, _ body: Bytes) throws -> NodeAnswer { try answer(send(method, body)) }
+  func call(_ method: Method, _ body: Bytes) throws -> NodeResponse { try response(send(method, body)) }
 
-  func read<M>(_ answer: NodeAnswer, _ type: (UnsafeRawBufferPointer) throws -> M) throws -> M {
-    try #require(answer.status == .ok, "\(answer.status): \(answer.text)")
-    return try answer.body.withUnsafeBytes(type)
+  func read<M>(_ response: NodeResponse, _ type: (UnsafeRawBufferPointer) throws -> M) throws -> M {
+    try #require(response.status == .ok, "\(response.status): \(response.text)")
+    return try response.body.withUnsafeBytes(type)
   }
 
   func grant(_ ttl: Int64 = 600, id: Int64 = 0) throws -> Int64 {
@@ -89,8 +89,8 @@ private func campaignBody(_ name: String, _ lease: Int64, _ value: String) -> By
 
 private func hex(_ name: String, _ lease: Int64) -> Bytes { Bytes("\(name)/\(String(lease, radix: 16))".utf8) }
 
-private func unknown(_ text: String) -> NodeAnswer {
-  NodeAnswer(status: .unknown, body: Bytes(text.utf8))
+private func unknown(_ text: String) -> NodeResponse {
+  NodeResponse(status: .unknown, body: Bytes(text.utf8))
 }
 
 @Suite struct RecipeTests {
@@ -111,7 +111,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     }
     for at in 1..<4 {
       let gone = try callers[at - 1].unlock(hex("n", leases[at - 1]))
-      let won = try callers[at].read(callers[at].answer(waiting[at - 1])) { try LockResponse($0) }
+      let won = try callers[at].read(callers[at].response(waiting[at - 1])) { try LockResponse($0) }
       #expect(won.key == hex("n", leases[at]) && won.header.revision == gone.header?.revision)
       #expect(try Set(callers[0].keys("n/").map(\.lease)) == Set(leases[at...]))
     }
@@ -167,8 +167,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try caller.call(.resign, LeaderKeyRequest(leader).encoded()).status == .ok)
     #expect(try caller.keys("e/").map(\.value) == [Bytes("v".utf8)])
     for method in [Caller.Method.lock, .unlock, .campaign, .proclaim, .resign, .leader, .memberList, .memberAdd] {
-      let answer = try caller.call(method, [0x0a, 0x7f])
-      #expect(answer.status == .invalidArgument && answer.text.contains("malformed"))
+      let response = try caller.call(method, [0x0a, 0x7f])
+      #expect(response.status == .invalidArgument && response.text.contains("malformed"))
     }
     server.stop()
   }
@@ -182,7 +182,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(first.leader == LeaderKey(name: Bytes("e".utf8), key: hex("e", leases[0]), revision: 2, lease: leases[0]))
     #expect(first.header.revision == 2)
     // The observer is on another connection. If it began later, it would miss the first value.
-    var seen = [try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) }]
+    var seen = [try watcher.read(watcher.response(observing)) { try LeaderResponse($0) }]
     // A second campaign of the same session publishes its new value. The header is that of the transaction that found
     // the key.
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 2)
@@ -200,12 +200,12 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(try caller.keys("e/").first.map { $0.lease != leases[0] && $0.lease != 0 } == true)
     let gone = try caller.call(.resign, LeaderKeyRequest(first.leader).encoded())
     #expect(try caller.read(gone) { try HeaderResponse($0) }.header?.revision == 7)
-    let second = try candidate.read(candidate.answer(waiting)) { try CampaignResponse($0) }
+    let second = try candidate.read(candidate.response(waiting)) { try CampaignResponse($0) }
     #expect(second.leader.key == hex("e", leases[1]) && second.header.revision == 4 && second.leader.revision == 4)
     #expect(try candidate.call(.resign, LeaderKeyRequest(second.leader).encoded()).status == .ok)
     _ = try caller.campaign("e", leases[0], "again")
     while seen.last?.kv.value != Bytes("again".utf8) {
-      seen.append(try watcher.read(watcher.answer(observing)) { try LeaderResponse($0) })
+      seen.append(try watcher.read(watcher.response(observing)) { try LeaderResponse($0) })
     }
     #expect(seen.map { String(decoding: $0.kv.value, as: UTF8.self) } == ["v", "v2", "v3", "v4", "w", "again"])
     #expect(seen.map(\.kv.modRevision) == [2, 3, 5, 6, 4, 9])
@@ -235,7 +235,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let patient = try Caller(server)
     let stream = try wait(patient, try patient.grant())
     try patient.cancel(stream)
-    let cancelled = try patient.answer(stream)
+    let cancelled = try patient.response(stream)
     #expect(cancelled.status == .cancelled && cancelled.text == "context canceled")
     #expect(try isAlone())
     // Cancelling an unknown call is harmless, and the connection stays open.
@@ -255,7 +255,7 @@ private func unknown(_ text: String) -> NodeAnswer {
 
     // The owner is not a waiter, so cancelling its repeated request keeps its key.
     let again = try owner.send(.lock, lockBody("n", lease))
-    #expect(try owner.answer(again).status == .ok)
+    #expect(try owner.response(again).status == .ok)
     try owner.cancel(again)
     #expect(try owner.keys("n/").count == 1)
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
@@ -274,10 +274,10 @@ private func unknown(_ text: String) -> NodeAnswer {
     // The second call is queued once its two watches exist in addition to the first call's.
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 4 })
     try first.cancel(one)
-    #expect(try first.answer(one).status == .cancelled)
+    #expect(try first.response(one).status == .cancelled)
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)
-    #expect(try second.read(second.answer(two)) { try LockResponse($0) }.key == hex("n", shared))
+    #expect(try second.read(second.response(two)) { try LockResponse($0) }.key == hex("n", shared))
     server.stop()
   }
 
@@ -300,22 +300,22 @@ private func unknown(_ text: String) -> NodeAnswer {
       #expect(try eventually { try owner.keys("n/").contains { $0.lease == long } })
       if try owner.keys("n/").count == 3 { break }
       try #require(ttl == 1, "the lease expired before both calls were queued")
-      _ = try second.answer(waiting)
+      _ = try second.response(waiting)
       try third.cancel(behind)
-      _ = try third.answer(behind)
+      _ = try third.response(behind)
       #expect(try eventually { try owner.keys("n/").count == 1 })
     }
-    #expect(try second.answer(waiting) == unknown("mutex: session is expired"))
+    #expect(try second.response(waiting) == unknown("mutex: session is expired"))
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)
-    #expect(try third.answer(behind).status == .ok)
+    #expect(try third.response(behind).status == .ok)
     // The same for a candidate whose lease is revoked.
     let leader = try owner.campaign("e", lease, "v")
     let brief = try owner.grant()
     let campaign = try second.send(.campaign, campaignBody("e", brief, "w"))
     #expect(try eventually { try owner.keys("e/").count == 2 })
     try owner.revoke(brief)
-    #expect(try second.answer(campaign) == unknown("election: not leader"))
+    #expect(try second.response(campaign) == unknown("election: not leader"))
     #expect(try owner.keys("e/").map(\.key) == [leader.leader.key])
     server.stop()
   }
@@ -335,13 +335,13 @@ private func unknown(_ text: String) -> NodeAnswer {
     }
     for at in queue.indices.filter({ _ in Int.random(in: 0..<3, using: &generator) == 0 }).reversed() {
       try queue[at].caller.cancel(queue[at].stream)
-      #expect(try queue[at].caller.answer(queue[at].stream).status == .cancelled)
+      #expect(try queue[at].caller.response(queue[at].stream).status == .cancelled)
       queue.remove(at: at)
     }
     #expect(try eventually { try owner.keys("n/").count == queue.count + 1 })
     _ = try owner.unlock(held.key)
     for entry in queue {
-      let won = try entry.caller.read(entry.caller.answer(entry.stream)) { try LockResponse($0) }
+      let won = try entry.caller.read(entry.caller.response(entry.stream)) { try LockResponse($0) }
       #expect(won.key == hex("n", entry.lease))
       #expect(try owner.keys("n/").min { $0.createRevision < $1.createRevision }?.lease == entry.lease)
       _ = try entry.caller.unlock(won.key)
@@ -359,7 +359,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     let (caller, slow) = (try Caller(server), try Caller(server))
     let leader = try caller.campaign("e", try caller.grant(), "v").leader
     let observing = try slow.send(.observe, nameBody("e"))
-    #expect(try slow.read(slow.answer(observing)) { try LeaderResponse($0) }.kv.value == Bytes("v".utf8))
+    #expect(try slow.read(slow.response(observing)) { try LeaderResponse($0) }.kv.value == Bytes("v".utf8))
     let value = Bytes(repeating: 7, count: 100_000)
     for at in 0..<400 {
       let body = LeaderKeyRequest(leader, value: Bytes("\(at)/".utf8) + value).encoded()
@@ -369,7 +369,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(sent < 20 << 20, "the slow observer was sent too much: \(sent)")
     var last: Int64 = 2
     for at in 0..<400 {
-      let seen = try slow.read(slow.answer(observing)) { try LeaderResponse($0) }.kv
+      let seen = try slow.read(slow.response(observing)) { try LeaderResponse($0) }.kv
       #expect(seen.value.starts(with: "\(at)/".utf8) && seen.modRevision == last + 1)
       last = seen.modRevision
     }
@@ -381,8 +381,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     let server = try RunningServer(.auto) { $0.reads.inlineRecords = 50 }
     let caller = try Caller(server)
     for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == .ok) }
-    let refused = try caller.answer(caller.send(.observe, nameBody("e")))
-    #expect(refused == unknown("needletail: the lock or election has too many candidates"))
+    let rejected = try caller.response(caller.send(.observe, nameBody("e")))
+    #expect(rejected == unknown("needletail: the lock or election has too many candidates"))
     // Other locks still work.
     #expect(try caller.lock("n", caller.grant()).key.starts(with: "n/".utf8))
     server.stop()
@@ -396,8 +396,8 @@ private func unknown(_ text: String) -> NodeAnswer {
     _ = try owner.lock("n", try owner.grant())
     let lease = try owner.grant()
     for _ in 0..<1024 { _ = try many.send(.lock, lockBody("n", lease)) }
-    let refused = try many.answer(many.send(.lock, lockBody("n", lease)))
-    #expect(refused == unknown("etcdserver: too many requests"))
+    let rejected = try many.response(many.send(.lock, lockBody("n", lease)))
+    #expect(rejected == unknown("etcdserver: too many requests"))
     #expect(try eventually { try many.keys("n/").count == 2 })
     let begun = Date()
     server.stop(within_ms: 60_000)
@@ -423,7 +423,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(me.name == "solo" && me.peerURLs == ["http://127.0.0.1:7001"] && me.clientURLs == ["http://127.0.0.1:7000"])
     #expect(!me.isLearner && lists[0].header.revision == 0 && lists[0].header.memberID == me.id)
 
-    func ask(_ method: Caller.Method, _ id: UInt64 = 0, _ urls: [String] = []) throws -> NodeAnswer {
+    func ask(_ method: Caller.Method, _ id: UInt64 = 0, _ urls: [String] = []) throws -> NodeResponse {
       guard method == .memberAdd else {
         return try caller.call(method, MemberUpdateRequest(id: id, peerURLs: urls).encoded())
       }
@@ -431,10 +431,10 @@ private func unknown(_ text: String) -> NodeAnswer {
       (request.peerURLs, request.isLearner) = (urls, true)
       return try caller.call(method, request.encoded())
     }
-    func refused(_ code: StatusCode, _ text: String) -> NodeAnswer {
-      NodeAnswer(status: code, body: Bytes(text.utf8))
+    func rejected(_ code: StatusCode, _ text: String) -> NodeResponse {
+      NodeResponse(status: code, body: Bytes(text.utf8))
     }
-    let stranger = refused(.notFound, "etcdserver: member not found")
+    let stranger = rejected(.notFound, "etcdserver: member not found")
     for method in [Caller.Method.memberRemove, .memberUpdate, .memberPromote] {
       #expect(try ask(method, 5, ["http://127.0.0.1:9"]) == stranger)
     }
@@ -443,14 +443,14 @@ private func unknown(_ text: String) -> NodeAnswer {
         == unknown("etcdserver: re-configuration failed due to not enough started members"))
     #expect(
       try ask(.memberPromote, me.id)
-        == refused(.failedPrecondition, "etcdserver: can only promote a learner member"))
-    let badURLs = refused(.invalidArgument, "etcdserver: given member URLs are invalid")
+        == rejected(.failedPrecondition, "etcdserver: can only promote a learner member"))
+    let badURLs = rejected(.invalidArgument, "etcdserver: given member URLs are invalid")
     #expect(try ask(.memberAdd) == badURLs)
     for url in ["nonsense", "http://127.0.0.1:77/p", "http://127.0.0.1", "ftp://h:1", "http://:1", "http://h:99999"] {
       #expect(try ask(.memberAdd, 0, [url]) == badURLs, "\(url)")
     }
     #expect(
-      try ask(.memberAdd, 0, me.peerURLs) == refused(.failedPrecondition, "etcdserver: Peer URLs already exists"))
+      try ask(.memberAdd, 0, me.peerURLs) == rejected(.failedPrecondition, "etcdserver: Peer URLs already exists"))
     let two = try caller.read(ask(.memberAdd, 0, ["http://127.0.0.1:9"])) { try MemberResponse($0, isAdd: true) }
     let learner = try #require(two.added)
     #expect(two.members.count == 2 && learner.isLearner && learner.name.isEmpty)
@@ -460,9 +460,9 @@ private func unknown(_ text: String) -> NodeAnswer {
     #expect(moved.members.map(\.peerURLs) == [["http://127.0.0.1:9"]])
     let same = try caller.read(ask(.memberUpdate, me.id, me.peerURLs)) { try MemberResponse($0) }
     #expect(same.members == [me])
-    #expect(try ask(.moveLeader, me.id) == NodeAnswer(status: .ok, body: []))
+    #expect(try ask(.moveLeader, me.id) == NodeResponse(status: .ok, body: []))
     for id: UInt64 in [0, 5] {
-      #expect(try ask(.moveLeader, id) == refused(.failedPrecondition, "etcdserver: bad leader transferee"))
+      #expect(try ask(.moveLeader, id) == rejected(.failedPrecondition, "etcdserver: bad leader transferee"))
     }
     server.stop()
   }
@@ -474,7 +474,7 @@ private func unknown(_ text: String) -> NodeAnswer {
     for at in 0..<300 {
       #expect(try caller.call(.put, putBody("k\(at)", Bytes(repeating: 1, count: 100_000))).status == .ok)
     }
-    #expect(try caller.call(.defragment, []) == NodeAnswer(status: .ok, body: []))
+    #expect(try caller.call(.defragment, []) == NodeResponse(status: .ok, body: []))
     let full = server.node.database.statistics.fileBytes
     let deletion = DeleteRangeRequest(.prefix(Bytes("k".utf8))).encoded()
     let deleted = try caller.read(caller.call(.deleteRange, deletion)) { try DeleteRangeResponse($0) }
@@ -485,11 +485,11 @@ private func unknown(_ text: String) -> NodeAnswer {
     let other = try Caller(server)
     let asked = try caller.send(.defragment, [])
     for _ in 0..<50 { #expect(try other.call(.put, putBody("y", [2])).status == .ok) }
-    #expect(try caller.answer(asked) == NodeAnswer(status: .ok, body: []))
+    #expect(try caller.response(asked) == NodeResponse(status: .ok, body: []))
     #expect(server.node.database.statistics.fileBytes < full / 2)
     #expect(try caller.keys("").map(\.key) == [Bytes("x".utf8), Bytes("y".utf8)])
     server.stop()
     // A stopped server cannot defragment.
-    #expect(throws: StatusError.stopped) { try server.node.server.defragment(reply: AnswerBox().address()) }
+    #expect(throws: StatusError.stopped) { try server.node.server.defragment(reply: ResponseBox().address()) }
   }
 }

@@ -8,9 +8,9 @@ import Testing
 
 @Suite(.serialized) struct RefusalTests {
   static let kinds = reactorKinds
-  private static let refusal = StatusError.outOfMemory
+  private static let rejection = StatusError.outOfMemory
 
-  private func refusing(beyond limit: Int, _ body: () throws -> Void) rethrows {
+  private func rejecting(beyond limit: Int, _ body: () throws -> Void) rethrows {
     OutBuffer.allocationLimit.store(limit, ordering: .relaxed)
     defer { OutBuffer.allocationLimit.store(.max, ordering: .relaxed) }
     try body()
@@ -63,19 +63,19 @@ import Testing
     let socket = try PlainSocket(server.port)
     try socket.send(preface)
     _ = frame(socket)
-    try refusing(beyond: 1 << 20) {
+    try rejecting(beyond: 1 << 20) {
       // Small gets precede and follow the large range in one batch.
       try socket.send(
         NativeCalls.range("a", 1) + NativeCalls.call(.range, rangeAll(), 2)
           + NativeCalls.range("a", 3))
-      let answers = try (0..<3).map { _ in try socket.frame() }
-      #expect(answers.map(\.header.code) == [.ok, Self.refusal.code, .ok])
-      #expect(answers.map(\.header.stream) == [1, 2, 3] && answers[0].body == answers[2].body)
-      #expect(String(decoding: answers[1].body, as: UTF8.self) == Self.refusal.message)
+      let responses = try (0..<3).map { _ in try socket.frame() }
+      #expect(responses.map(\.header.code) == [.ok, Self.rejection.code, .ok])
+      #expect(responses.map(\.header.stream) == [1, 2, 3] && responses[0].body == responses[2].body)
+      #expect(String(decoding: responses[1].body, as: UTF8.self) == Self.rejection.message)
       // The deletion takes effect, but its response is too large.
       try socket.send(NativeCalls.call(.deleteRange, deleteAll(), 4))
       let late = try socket.frame()
-      #expect(late.header.code == Self.refusal.code && late.header.stream == 4)
+      #expect(late.header.code == Self.rejection.code && late.header.stream == 4)
     }
     try socket.send(NativeCalls.call(.range, rangeAll(), 5))
     #expect(try socket.frame().header.code == .ok)
@@ -89,19 +89,19 @@ import Testing
     for window in [UInt32(8 << 20), 1] {
       let client = try GRPCSocket(server, window: window)
       #expect(try client.call(GRPCPath.put, []).status == .invalidArgument)
-      try refusing(beyond: 1 << 20) {
-        let refused = try client.call(GRPCPath.range, rangeAll())
-        #expect(refused.status == .resourceExhausted && refused.text == Self.refusal.message && refused.messages.isEmpty)
+      try rejecting(beyond: 1 << 20) {
+        let rejected = try client.call(GRPCPath.range, rangeAll())
+        #expect(rejected.status == .resourceExhausted && rejected.text == Self.rejection.message && rejected.messages.isEmpty)
         if window > 1 { #expect(try client.call(GRPCPath.range, rangeBody("a")).messages.count == 1) }
       }
       let id = try client.open(GRPCPath.range, rangeAll())
       if window == 1 { try client.open(window: 8 << 20, id) }
-      #expect(try client.answer(id).messages.first?.count ?? 0 > 3_000_000)
+      #expect(try client.response(id).messages.first?.count ?? 0 > 3_000_000)
     }
     let client = try GRPCSocket(server)
-    try refusing(beyond: 1 << 20) {
+    try rejecting(beyond: 1 << 20) {
       let late = try client.call("/etcdserverpb.KV/DeleteRange", deleteAll())
-      #expect(late.status == .resourceExhausted && late.text == Self.refusal.message)
+      #expect(late.status == .resourceExhausted && late.text == Self.rejection.message)
     }
     #expect(try client.call(GRPCPath.range, rangeBody("a")).status == .ok)
   }
@@ -114,12 +114,12 @@ import Testing
     let socket = try PlainSocket(server.port)
     try socket.send(preface)
     _ = frame(socket)
-    try refusing(beyond: 128 << 10) {
+    try rejecting(beyond: 128 << 10) {
       // Between messages the server can send an error. Within a message it can only reset the stream.
       #expect(try client.call(GRPCPath.rangeStream, rangeAll()).status == .resourceExhausted)
-      #expect(try client.answer(client.open(GRPCPath.range, rangeAll())).resetCode == .internalError)
+      #expect(try client.response(client.open(GRPCPath.range, rangeAll())).resetCode == .internalError)
       try socket.send(NativeCalls.call(.rangeStream, rangeAll(), 1))
-      #expect(try socket.frame().header.code == Self.refusal.code)
+      #expect(try socket.frame().header.code == Self.rejection.code)
       // The frame header was already sent, so the server can only close the connection within the frame.
       try socket.send(NativeCalls.call(.range, rangeAll(), 2))
       let rest = try socket.receiveToEnd()
@@ -134,7 +134,7 @@ import Testing
     defer { server.stop() }
     try fill(server)
     let put = putBody("large", [UInt8](repeating: 3, count: 500_000))
-    try refusing(beyond: 64 << 10) {
+    try rejecting(beyond: 64 << 10) {
       let client = try GRPCSocket(server)
       #expect(try client.call(GRPCPath.put, put).status == .resourceExhausted)
       #expect(try client.call(GRPCPath.range, rangeBody("a")).status == .ok)
@@ -146,7 +146,7 @@ import Testing
       #expect(frame(socket) == nil)
       let text = #"{"key":"Yg==","range_end":"Yw=="}"#
       let range = try ask(server, "kv/range", text)
-      #expect(range.contains("429 Too Many Requests") && range.contains(Self.refusal.message))
+      #expect(range.contains("429 Too Many Requests") && range.contains(Self.rejection.message))
       #expect(try ask(server, "kv/range", #"{"key":"YQ=="}"#).contains("200 OK"))
     }
     let read = try GRPCSocket(server).call(GRPCPath.range, rangeBody("large"))
@@ -173,7 +173,7 @@ import Testing
     try socket.send(preface + NativeCalls.call(.watch, create, 1))
     _ = frame(socket)
     _ = frame(socket)
-    try refusing(beyond: 128 << 10) {
+    try rejecting(beyond: 128 << 10) {
       let value = [UInt8](repeating: 1, count: 100_000)
       let body = putBody("w", value)
       let stored = try GRPCSocket(server).call(GRPCPath.put, body)
@@ -189,10 +189,10 @@ import Testing
     try writer.socket.send(writer.data(stream, Array(message.dropLast()), isEnd: false))
     try writer.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, payload: [UInt8](repeating: 0, count: 8)))
     while writer.pongs == 0, try writer.step() != nil {}
-    try refusing(beyond: 128 << 10) {
+    try rejecting(beyond: 128 << 10) {
       try writer.socket.send(writer.data(stream, Array(message.suffix(1)), isEnd: true))
-      #expect(try writer.answer(stream).status == .ok)
-      #expect(try client.answer(id).status == .resourceExhausted)
+      #expect(try writer.response(stream).status == .ok)
+      #expect(try client.response(id).status == .resourceExhausted)
       #expect(frame(socket) == nil)
     }
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("w")).status == .ok)

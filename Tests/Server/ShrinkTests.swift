@@ -16,7 +16,7 @@ extension RunningNode {
 }
 
 @Suite struct ShrinkTests {
-  private static let done = NodeAnswer(status: .ok, body: [])
+  private static let done = NodeResponse(status: .ok, body: [])
 
   /// A store whose file is full of data that was just deleted.
   private func deleted(
@@ -67,8 +67,8 @@ extension RunningNode {
     _ = reader.pin()
     #expect(try running.compact(revision, physical: true).status == .ok)
     let asked = try running.defragment()
-    let answer = try #require(running.sink.wait(for: asked))
-    #expect(answer.status == .failedPrecondition && answer.text.contains("still reading"))
+    let response = try #require(running.sink.wait(for: asked))
+    #expect(response.status == .failedPrecondition && response.text.contains("still reading"))
     reader.unpin()
     reader.free()
     #expect(try running.sink.wait(for: running.defragment()) == Self.done)

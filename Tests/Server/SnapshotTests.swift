@@ -32,8 +32,8 @@ import Testing
   private func write(_ bytes: [UInt8], _ path: String) throws { try Data(bytes).write(to: URL(fileURLWithPath: path)) }
 
   private func pairs(_ server: RunningServer) throws -> [[UInt8]: KeyValue] {
-    let answer = try client(server).range(RangeRequest(.all))
-    return Dictionary(uniqueKeysWithValues: answer.kvs.map { ($0.key, $0) })
+    let response = try client(server).range(RangeRequest(.all))
+    return Dictionary(uniqueKeysWithValues: response.kvs.map { ($0.key, $0) })
   }
 
   @Test(arguments: NativeFrontendTests.kinds) func aDownloadedSnapshotVerifiesAndRestoresTheSameKeys(
@@ -165,12 +165,12 @@ import Testing
     for i in 0..<50 { #expect(try client(server).range(RangeRequest(.key(Array("key\(i)".utf8)))).count == 1) }
     _ = try fill(server, 5)
     // Each request gets data or a rejection. 198 responses of 256 KiB would be 50 MB.
-    var refused = 0
+    var rejected = 0
     for _ in 2..<200 {
       let (header, body) = try socket.frame()
-      if header.code != .ok { refused += 1 } else { #expect(body.count >= 256 << 10) }
+      if header.code != .ok { rejected += 1 } else { #expect(body.count >= 256 << 10) }
     }
-    #expect(refused < 198)
+    #expect(rejected < 198)
     try socket.send(frame(.health, [], stream: 500))
     #expect(try socket.frame().header.code == .ok)
   }
@@ -187,20 +187,20 @@ import Testing
     }
     server.stop()
     try write(whole, file)
-    func refusal(_ path: String) -> RecoveryError? {
+    func rejection(_ path: String) -> RecoveryError? {
       do throws(RecoveryError) { _ = try SnapshotRestore.run(file, to: path) } catch { return error }
       return nil
     }
     // The server's own directory is not empty, and a file is not a directory.
-    #expect(refusal(server.path) == .directoryNotEmpty(path: server.path))
-    #expect(refusal(file) == .directoryNotEmpty(path: file))
+    #expect(rejection(server.path) == .directoryNotEmpty(path: server.path))
+    #expect(rejection(file) == .directoryNotEmpty(path: file))
     let empty = directory.path + "/empty"
     try FileManager.default.createDirectory(atPath: empty, withIntermediateDirectories: false)
-    #expect(refusal(empty + "/") == nil)
-    #expect(refusal(empty) == .directoryNotEmpty(path: empty))
+    #expect(rejection(empty + "/") == nil)
+    #expect(rejection(empty) == .directoryNotEmpty(path: empty))
     // Restoring a corrupt snapshot leaves no files.
     try write(Array(whole.dropLast()), file)
-    guard case .snapshot(.damaged) = refusal(directory.path + "/new") else {
+    guard case .snapshot(.damaged) = rejection(directory.path + "/new") else {
       Issue.record("a damaged snapshot was restored")
       return
     }
@@ -208,7 +208,7 @@ import Testing
     let other = try Database.open(directory.path + "/db")
     try other.backup(to: file)
     other.close()
-    guard case .snapshot = refusal(directory.path + "/new") else {
+    guard case .snapshot = rejection(directory.path + "/new") else {
       Issue.record("a snapshot without a store was restored")
       return
     }

@@ -21,15 +21,15 @@ import Testing
     let put = try grpc.open("/etcdserverpb.KV/Put", putBody("b", [1]))
     // The get's response shows that the only reactor has received the earlier requests.
     let get = try grpc.open("/etcdserverpb.KV/Range", rangeBody("b"))
-    while grpc.answers[get]?.isEnded != true { _ = try #require(try grpc.step()) }
+    while grpc.responses[get]?.isEnded != true { _ = try #require(try grpc.step()) }
 
     let stopping = Thread { server.stop(within_ms: 300) }
     stopping.start()
     while try grpc.step() != nil {}
-    #expect(grpc.answers[put]?.status == .unavailable && grpc.answers[put]?.text == "etcdserver: server stopped")
-    var answer: [UInt8] = []
-    while let more = try? web.receive(atMost: 4096), !more.isEmpty { answer += more }
-    let text = String(decoding: answer, as: UTF8.self)
+    #expect(grpc.responses[put]?.status == .unavailable && grpc.responses[put]?.text == "etcdserver: server stopped")
+    var response: [UInt8] = []
+    while let more = try? web.receive(atMost: 4096), !more.isEmpty { response += more }
+    let text = String(decoding: response, as: UTF8.self)
     #expect(text.hasPrefix("HTTP/1.1 503 ") && text.contains("\r\nConnection: close\r\n"), "\(text)")
     #expect(text.hasSuffix(#""message":"etcdserver: server stopped","code":14}"#), "\(text)")
     // The node waits for its log.

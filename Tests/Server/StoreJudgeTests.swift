@@ -45,8 +45,8 @@ import Testing
   @Test func anInvalidStoreIsRejectedByStartCheckAndRestore() throws {
     for (text, change) in damages() {
       let directory = try changedDirectory(change)
-      let refusal = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }
-      let words = refusal.map { "\($0)" } ?? ""
+      let rejection = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }
+      let words = rejection.map { "\($0)" } ?? ""
       #expect(words.contains(text) && words.contains("snapshot restore"), "\(words)")
 
       let database = try Database.open(directory.path + "/member/db")

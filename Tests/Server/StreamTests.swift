@@ -7,7 +7,7 @@ import NeedletailTransport
 import Testing
 
 @Suite struct StreamTests {
-  private static let answer = FrameFlags.response
+  private static let notLast = FrameFlags.response
   private static let last = FrameFlags.response | FrameFlags.endOfStream
 
   private func connect(_ server: RunningServer) throws -> PlainSocket {
@@ -35,7 +35,7 @@ import Testing
     let socket = try connect(server)
     try socket.send(open(create("k"), 9))
     var (header, body) = try socket.frame()
-    #expect(header.rawMethod == 6 && header.stream == 9 && header.flags == Self.answer && header.code == .ok)
+    #expect(header.rawMethod == 6 && header.stream == 9 && header.flags == Self.notLast && header.code == .ok)
     #expect(try response(body).created && response(body).watchID == 0)
     // Adds a watch to the same stream and sends a put on the same connection. The response and the events may arrive in
     // any order.
@@ -47,7 +47,7 @@ import Testing
       (header, body) = try socket.frame()
       if header.stream == 10 { continue }
       let events = try response(body)
-      #expect(events.events.map(\.kv.value) == [[1]] && events.header.revision == 2 && header.flags == Self.answer)
+      #expect(events.events.map(\.kv.value) == [[1]] && events.header.revision == 2 && header.flags == Self.notLast)
       seen.insert(events.watchID)
     }
     #expect(seen == [0, 1])
@@ -103,7 +103,7 @@ import Testing
     for id in ids + [12] {
       let (header, body) = try socket.frame()
       let pong = try body.withUnsafeBytes { try LeaseResponse($0) }
-      #expect(header.stream == 5 && header.flags == Self.answer && pong.id == id && pong.ttl == (id == 13 ? 0 : 100))
+      #expect(header.stream == 5 && header.flags == Self.notLast && pong.id == id && pong.ttl == (id == 13 ? 0 : 100))
     }
     let end = try socket.frame()
     #expect(end.header.flags == Self.last && end.body.isEmpty && end.header.stream == 5)

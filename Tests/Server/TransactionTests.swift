@@ -11,7 +11,7 @@ import Testing
 
 extension RunningNode {
   /// Returns the response, and whether it bypassed the log.
-  func txn(_ body: Bytes) throws -> (answer: NodeAnswer, isDirect: Bool) {
+  func txn(_ body: Bytes) throws -> (response: NodeResponse, isDirect: Bool) {
     let address = sink.address()
     let reader = try node.server.makeReader()
     defer { reader.free() }
@@ -22,17 +22,17 @@ extension RunningNode {
         defer { reader.unpin() }
         return try node.server.txn(body, pin: { reader.pin() }, reply: address, into: &out)
       }
-      if isDirect { return (NodeAnswer(status: .ok, body: Bytes(out.bytes)), true) }
+      if isDirect { return (NodeResponse(status: .ok, body: Bytes(out.bytes)), true) }
     } catch let error as StatusError {
-      return (NodeAnswer(status: error.code, body: Bytes(error.message.utf8)), true)
+      return (NodeResponse(status: error.code, body: Bytes(error.message.utf8)), true)
     }
     return (try #require(sink.wait(for: address)), false)
   }
 
   func txn(_ request: TxnRequest) throws -> TxnResponse {
-    let answer = try txn(request.encoded()).answer
-    try #require(answer.status == .ok, "\(answer.text)")
-    return try answer.body.withUnsafeBytes { try TxnResponse($0) }
+    let response = try txn(request.encoded()).response
+    try #require(response.status == .ok, "\(response.text)")
+    return try response.body.withUnsafeBytes { try TxnResponse($0) }
   }
 }
 
@@ -63,8 +63,8 @@ extension RunningNode {
     #expect(applied == 4, "three, behind the leader's own")
     // A read-only transaction bypasses the log.
     let reads = TxnRequest(then: [get("a"), .txn(TxnRequest(then: [get("b")]))])
-    let (answer, isDirect) = try running.txn(reads.encoded())
-    #expect(isDirect && answer.status == .ok)
+    let (response, isDirect) = try running.txn(reads.encoded())
+    #expect(isDirect && response.status == .ok)
     #expect(running.node.status.applied.load(ordering: .relaxed) == applied)
     let before = try running.everything()
     #expect(before.count == 3)
@@ -82,8 +82,8 @@ extension RunningNode {
     func expect(
       _ request: TxnRequest, _ code: StatusCode, _ text: String, location: SourceLocation = #_sourceLocation
     ) throws {
-      let answer = try running.txn(request.encoded()).answer
-      #expect(answer == NodeAnswer(status: code, body: Bytes(text.utf8)), sourceLocation: location)
+      let response = try running.txn(request.encoded()).response
+      #expect(response == NodeResponse(status: code, body: Bytes(text.utf8)), sourceLocation: location)
     }
     let many = (0..<5).map { put("k\($0)", "") }
     try expect(TxnRequest(then: many), .invalidArgument, "etcdserver: too many operations in txn request")
@@ -105,8 +105,8 @@ extension RunningNode {
     #expect(try running.range([97]).header.revision == 1)
     // An invalid sort option and an empty operation are rejected, even in a branch that would not run.
     let badSort: Bytes = [0x1a, 7, 0x0a, 5, 0x0a, 1, 97, 0x28, 9]
-    #expect(try running.txn(badSort).answer.text == "etcdserver: invalid sort option")
-    #expect(try running.txn([0x1a, 0]).answer.text == "etcdserver: key not found")
+    #expect(try running.txn(badSort).response.text == "etcdserver: invalid sort option")
+    #expect(try running.txn([0x1a, 0]).response.text == "etcdserver: key not found")
   }
 
   /// An empty operation takes four bytes in a request and hundreds in memory, so operations are counted before they are
@@ -119,9 +119,9 @@ extension RunningNode {
       guard let width = widths.first else { return TxnRequest() }
       return TxnRequest(then: [TxnOperation](repeating: .txn(nested(Array(widths.dropFirst()))), count: width))
     }
-    #expect(try running.txn(nested([15, 15, 15]).encoded()).answer.status == .ok)
-    let refused = try running.txn(nested([20, 20, 20]).encoded()).answer
-    #expect(refused.text == "etcdserver: too many operations in txn request")
+    #expect(try running.txn(nested([15, 15, 15]).encoded()).response.status == .ok)
+    let rejected = try running.txn(nested([20, 20, 20]).encoded()).response
+    #expect(rejected.text == "etcdserver: too many operations in txn request")
     let conditions = [Compare](repeating: Compare(.key([1]), .equal, .version(0)), count: 420)
     for body in [nested([20, 20]).encoded(), TxnRequest(if: conditions).encoded()] {
       #expect(throws: ProtoError.tooManyParts) {
@@ -144,14 +144,14 @@ extension RunningNode {
       return TxnRequest(then: [TxnOperation](repeating: .range(range), count: times))
     }
     #expect(try running.txn(reading(20) { $0.limit = 1 }.encoded()).isDirect)
-    let (answer, isDirect) = try running.txn(reading(3).encoded())
-    #expect(!isDirect && answer.status == .ok)
-    let answers = try answer.body.withUnsafeBytes { try TxnResponse($0) }
-    #expect(answers.header.revision == 101 && answers.responses.count == 3)
-    guard case .range(let last) = answers.responses[2] else { throw RecoveryError.badEntry(index: 0, why: "no range") }
+    let (response, isDirect) = try running.txn(reading(3).encoded())
+    #expect(!isDirect && response.status == .ok)
+    let decoded = try response.body.withUnsafeBytes { try TxnResponse($0) }
+    #expect(decoded.header.revision == 101 && decoded.responses.count == 3)
+    guard case .range(let last) = decoded.responses[2] else { throw RecoveryError.badEntry(index: 0, why: "no range") }
     #expect(last.count == 100 && last.kvs.count == 100)
-    let refusal = StatusError(MVCCError.scanLimitExceeded(limit: 500))
-    #expect(try running.txn(reading(6).encoded()).answer == NodeAnswer(status: .resourceExhausted, body: Bytes(refusal.message.utf8)))
+    let rejection = StatusError(MVCCError.scanLimitExceeded(limit: 500))
+    #expect(try running.txn(reading(6).encoded()).response == NodeResponse(status: .resourceExhausted, body: Bytes(rejection.message.utf8)))
   }
 
   /// The stack depth stays bounded, however deeply a request nests.
@@ -176,7 +176,7 @@ extension RunningNode {
       }
       body = outer
       if depth == 200 || depth % 1000 == 999 {
-        #expect(try running.txn(body).answer.text == "etcdserver: too many operations in txn request")
+        #expect(try running.txn(body).response.text == "etcdserver: too many operations in txn request")
       }
     }
   }
@@ -191,7 +191,7 @@ extension RunningNode {
       then: [put("a", "1"), .deleteRange(DeleteRangeRequest(.prefix([98]))), .txn(TxnRequest(then: [get("z")]))],
       else: [get("a"), put("q", "2")])
     let valid = request.encoded()
-    var (answered, refused) = (0, 0)
+    var (answered, rejected) = (0, 0)
     for _ in 0..<3000 {
       var body = valid
       if Int.random(in: 0..<4, using: &generator) == 0 {
@@ -200,10 +200,10 @@ extension RunningNode {
         let bit = Int.random(in: 0..<(body.count * 8), using: &generator)
         body[bit / 8] ^= 1 << UInt8(bit % 8)
       }
-      let answer = try running.txn(body).answer
-      if answer.status == .ok { answered += 1 } else { refused += 1 }
+      let response = try running.txn(body).response
+      if response.status == .ok { answered += 1 } else { rejected += 1 }
     }
-    #expect(answered > 100 && refused > 100)
+    #expect(answered > 100 && rejected > 100)
     #expect(running.failures.all.isEmpty)
     running.node.stop()
     // The node restarts with the entries that it applied.

@@ -23,11 +23,11 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
   for name in ["root", "anna"] { #expect(try root.addUser(name, name).status == .ok) }
   _ = try root.ask(.roleAdd, AuthNameRequest("m"))
   #expect(try root.grant("m", .readwrite, "m", "n").status == .ok)
-  #expect(try root.ask(.authEnable) == refusal(.noRootRole))
+  #expect(try root.ask(.authEnable) == rejection(.noRootRole))
   for (user, role) in [("root", "root"), ("anna", "m")] {
     #expect(try root.ask(.userGrantRole, UserRoleRequest(user: user, role: role)).status == .ok)
   }
-  #expect(try root.logIn("root", "root") == refusal(.authenticationNotEnabled))
+  #expect(try root.logIn("root", "root") == rejection(.authenticationNotEnabled))
   #expect(try root.ask(.authEnable).status == .ok)
   _ = try root.become("root", "root")
   return (server, root)
@@ -38,32 +38,32 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let (server, root) = try guardedServer()
     defer { server.stop() }
     let anna = try UserSession(server)
-    #expect(try anna.ask(.range, rangeBody("m")) == refusal(.emptyUserName))
+    #expect(try anna.ask(.range, rangeBody("m")) == rejection(.emptyUserName))
     for (name, password) in [("anna", "x"), ("anna", ""), ("none", "none"), ("", "")] {
-      #expect(try anna.logIn(name, password) == refusal(.authenticationFailed))
+      #expect(try anna.logIn(name, password) == rejection(.authenticationFailed))
     }
-    #expect(try anna.ask(.credential, CredentialRequest("nonsense")) == refusal(.invalidAuthToken))
-    #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
+    #expect(try anna.ask(.credential, CredentialRequest("nonsense")) == rejection(.invalidAuthToken))
+    #expect(try anna.ask(.range, rangeBody("m")) == rejection(.invalidAuthToken))
     let token = try anna.become("anna", "anna")
     #expect(token.utf8.count == 24)
     #expect(try anna.ask(.range, rangeBody("m")).status == .ok)
-    #expect(try anna.ask(.range, rangeBody("l")) == refusal(.permissionDenied))
+    #expect(try anna.ask(.range, rangeBody("l")) == rejection(.permissionDenied))
     // Unrelated changes keep the token valid. A new password or the user's deletion invalidates it.
     #expect(try root.ask(.roleAdd, AuthNameRequest("other")).status == .ok)
     #expect(try anna.ask(.range, rangeBody("m")).status == .ok)
     var change = UserChangePasswordRequest()
     (change.name, change.password) = ("anna", "new")
     #expect(try root.ask(.userChangePassword, change).status == .ok)
-    #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
+    #expect(try anna.ask(.range, rangeBody("m")) == rejection(.invalidAuthToken))
     _ = try anna.become("anna", "new")
     #expect(try root.ask(.userDelete, AuthNameRequest("anna")).status == .ok)
-    #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
+    #expect(try anna.ask(.range, rangeBody("m")) == rejection(.invalidAuthToken))
     // A new user with the same name does not inherit the token.
     #expect(try root.addUser("anna", "new").status == .ok)
-    #expect(try anna.ask(.range, rangeBody("m")) == refusal(.invalidAuthToken))
-    #expect(try root.ask(.userDelete, AuthNameRequest("root")) == refusal(.invalidAuthManagement))
+    #expect(try anna.ask(.range, rangeBody("m")) == rejection(.invalidAuthToken))
+    #expect(try root.ask(.userDelete, AuthNameRequest("root")) == rejection(.invalidAuthManagement))
     #expect(
-      try root.ask(.userRevokeRole, UserRoleRequest(user: "root", role: "root")) == refusal(.invalidAuthManagement))
+      try root.ask(.userRevokeRole, UserRoleRequest(user: "root", role: "root")) == rejection(.invalidAuthManagement))
   }
 
   @Test func reenablingAuthenticationInvalidatesEarlierTokens() throws {
@@ -72,7 +72,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try root.ask(.authDisable).status == .ok)
     #expect(try UserSession(server).ask(.range, rangeBody("x")).status == .ok)
     #expect(try root.ask(.authEnable).status == .ok)
-    #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
+    #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
   }
 
   @Test func aTokenExpiresOnlyWhenUnused() throws {
@@ -86,7 +86,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
         }
       }
       usleep(3_200_000)
-      #expect(try root.ask(.range, rangeBody("x")) == refusal(.invalidAuthToken))
+      #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
     }
   }
 
@@ -101,7 +101,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let second = try RunningServer(.auto, directory: folder.path)
     defer { second.stop() }
     let session = try UserSession(second)
-    #expect(try session.ask(.put, putBody("x", [1])) == refusal(.emptyUserName))
+    #expect(try session.ask(.put, putBody("x", [1])) == rejection(.emptyUserName))
     _ = try session.become("root", "root")
     #expect(try session.ask(.put, putBody("x", [1])).status == .ok)
   }
@@ -128,9 +128,9 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     try create("m", "n")
     #expect(try response().created)
     try create("m", "\0")
-    let refused = try response()
-    #expect(refused.created && refused.canceled && refused.watchID == -1)
-    #expect(refused.cancelReason == "rpc error: code = PermissionDenied desc = etcdserver: permission denied")
+    let rejected = try response()
+    #expect(rejected.created && rejected.canceled && rejected.watchID == -1)
+    #expect(rejected.cancelReason == "rpc error: code = PermissionDenied desc = etcdserver: permission denied")
     #expect(try root.ask(.put, putBody("m/1", [1])).status == .ok)
     #expect(try response().events.count == 1)
     #expect(try root.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "m")).status == .ok)
@@ -156,19 +156,19 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let running = try RunningNode(folder.path)
     defer { running.node.stop() }
     let server = running.node.server
-    func done(_ ask: (ReplyAddress) throws -> Void) throws -> NodeAnswer {
+    func done(_ ask: (ReplyAddress) throws -> Void) throws -> NodeResponse {
       let reply = running.sink.address()
       try ask(reply)
       return try #require(running.sink.wait(for: reply))
     }
-    func change(_ rpc: RPC, _ message: some ProtoEncodable, by caller: Caller? = nil) throws -> NodeAnswer {
+    func change(_ rpc: RPC, _ message: some ProtoEncodable, by caller: Caller? = nil) throws -> NodeResponse {
       try done { reply in
         try RunningNode.call(message.encoded()) { (body) throws(StatusError) in
           try server.changeUsers(rpc, body, reply: reply, by: caller)
         }
       }
     }
-    func put(_ key: String, _ caller: Caller?) throws -> NodeAnswer {
+    func put(_ key: String, _ caller: Caller?) throws -> NodeResponse {
       try done { reply in
         try RunningNode.call(putBody(key, [1])) { (body) throws(StatusError) in
           try server.put(body, reply: reply, by: caller)
@@ -191,16 +191,16 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let revision = running.node.status.users.table.revision
     let anna = Caller(.certificate, Array("anna".utf8), revision: revision)
     let root = Caller(.certificate, Array("root".utf8), revision: revision)
-    #expect(try put("m", nil) == refusal(.emptyUserName))
+    #expect(try put("m", nil) == rejection(.emptyUserName))
     #expect(try put("m", anna).status == .ok)
-    #expect(try put("l", anna) == refusal(.permissionDenied))
+    #expect(try put("l", anna) == rejection(.permissionDenied))
     #expect(try put("l", root).status == .ok)
-    #expect(try put("m", Caller(.certificate, [1], revision: revision)) == refusal(.permissionDenied))
-    #expect(try change(.roleAdd, AuthNameRequest("x"), by: anna) == refusal(.permissionDenied))
+    #expect(try put("m", Caller(.certificate, [1], revision: revision)) == rejection(.permissionDenied))
+    #expect(try change(.roleAdd, AuthNameRequest("x"), by: anna) == rejection(.permissionDenied))
     #expect(try change(.roleAdd, AuthNameRequest("x"), by: root).status == .ok)
     // An older JWT must be renewed, and so must the token of a user that was recreated.
-    #expect(try put("m", Caller(.jwt, anna.name, revision: revision)) == refusal(.oldAuthRevision))
-    #expect(try put("m", Caller(.token, anna.name, revision: 1)) == refusal(.invalidAuthToken))
+    #expect(try put("m", Caller(.jwt, anna.name, revision: revision)) == rejection(.oldAuthRevision))
+    #expect(try put("m", Caller(.token, anna.name, revision: 1)) == rejection(.invalidAuthToken))
     // The server's own requests, such as a lease expiry, need no user.
     let lease = LeaseGrantRequest(ttl: 2, id: 5).encoded()
     #expect(

@@ -123,27 +123,27 @@ private final class V2Store {
     let store = try V2Store()
     try store.apply(.set, "/file", "1")
     try store.apply(.set, "/dir/key", "2")
-    func refusal(
+    func rejection(
       _ action: V2Command.Action, _ path: String, _ value: String = "", _ adjust: (inout V2Command) -> Void = { _ in }
     ) throws -> String {
-      let answer = try store.apply(action, path, value, adjust)
-      let cause = answer.range(of: #""cause":"[^"]*""#, options: .regularExpression).map { answer[$0].dropFirst(8) }
-      return answer.prefix(3) + " " + answer.dropFirst(17).prefix(3) + " " + (cause ?? "")
+      let response = try store.apply(action, path, value, adjust)
+      let cause = response.range(of: #""cause":"[^"]*""#, options: .regularExpression).map { response[$0].dropFirst(8) }
+      return response.prefix(3) + " " + response.dropFirst(17).prefix(3) + " " + (cause ?? "")
     }
-    #expect(try refusal(.set, "/", "x") == #"400 107 "/""#)
-    #expect(try refusal(.set, "/dir", "x") == #"403 102 "/dir""#)
-    #expect(try refusal(.set, "/file/below", "x") == #"400 104 "/file""#)
-    #expect(try refusal(.create, "/file", "x") == #"412 105 "/file""#)
-    #expect(try refusal(.update, "/none/at/all", "x") == #"404 100 "/none""#)
-    #expect(try refusal(.update, "/dir", "x") == #"403 102 "/dir""#)
-    #expect(try refusal(.delete, "/dir") == #"403 102 "/dir""#)
-    #expect(try refusal(.delete, "/dir") { $0.isDirectory = true } == #"403 108 "/dir""#)
+    #expect(try rejection(.set, "/", "x") == #"400 107 "/""#)
+    #expect(try rejection(.set, "/dir", "x") == #"403 102 "/dir""#)
+    #expect(try rejection(.set, "/file/below", "x") == #"400 104 "/file""#)
+    #expect(try rejection(.create, "/file", "x") == #"412 105 "/file""#)
+    #expect(try rejection(.update, "/none/at/all", "x") == #"404 100 "/none""#)
+    #expect(try rejection(.update, "/dir", "x") == #"403 102 "/dir""#)
+    #expect(try rejection(.delete, "/dir") == #"403 102 "/dir""#)
+    #expect(try rejection(.delete, "/dir") { $0.isDirectory = true } == #"403 108 "/dir""#)
     #expect(
-      try refusal(.compareAndSwap, "/file", "x") { ($0.prevValue, $0.prevIndex) = (Array("y".utf8), 7) }
+      try rejection(.compareAndSwap, "/file", "x") { ($0.prevValue, $0.prevIndex) = (Array("y".utf8), 7) }
         == #"412 101 "[y != 1] [7 != 1]""#)
-    #expect(try refusal(.compareAndDelete, "/dir") { $0.prevIndex = 2 } == #"403 102 "/dir""#)
+    #expect(try rejection(.compareAndDelete, "/dir") { $0.prevIndex = 2 } == #"403 102 "/dir""#)
     let deep = String(repeating: "/a", count: V2Path.depthMax)
-    #expect(try refusal(.set, deep, "x").hasPrefix("400 209"))
+    #expect(try rejection(.set, deep, "x").hasPrefix("400 209"))
     #expect(try store.read { try store.store.v2Index($0) } == 2)
   }
 

@@ -14,20 +14,20 @@ private final class Story: @unchecked Sendable {
   private var all: [WatchEvent] = []
   private var compactions: Set<Int64> = []
 
-  func put(_ key: Bytes, _ value: Bytes, _ answer: PutResponse) {
+  func put(_ key: Bytes, _ value: Bytes, _ response: PutResponse) {
     var event = WatchEvent()
     event.kv = KeyValue(
-      key: key, value: value, createRevision: answer.prevKV?.createRevision ?? answer.header.revision,
-      modRevision: answer.header.revision, version: (answer.prevKV?.version ?? 0) + 1)
-    event.prevKV = answer.prevKV
+      key: key, value: value, createRevision: response.prevKV?.createRevision ?? response.header.revision,
+      modRevision: response.header.revision, version: (response.prevKV?.version ?? 0) + 1)
+    event.prevKV = response.prevKV
     lock.withLock { all.append(event) }
   }
 
-  func delete(_ answer: DeleteRangeResponse) {
-    let events = answer.prevKVs.map { previous in
+  func delete(_ response: DeleteRangeResponse) {
+    let events = response.prevKVs.map { previous in
       var event = WatchEvent()
       event.kind = .delete
-      event.kv = KeyValue(key: previous.key, modRevision: answer.header.revision)
+      event.kv = KeyValue(key: previous.key, modRevision: response.header.revision)
       event.prevKV = previous
       return event
     }
@@ -117,7 +117,7 @@ private final class Story: @unchecked Sendable {
       case 0:
         // A client disconnects, and resumes its watches on a new stream.
         box.close(stream)
-        running.node.server.endWatch(stream.answers)
+        running.node.server.endWatch(stream.responses)
         let mine = Array(stream.watches.values) + stream.creating
         streams[at] = box.open(isSlow: Bool.random(using: &generator))
         for watch in mine where !watch.isCancelled { try running.watch(watch, on: streams[at]) }

@@ -129,7 +129,7 @@ final class SeenWatch: @unchecked Sendable {
 
 /// A stream and its client.
 final class SeenStream: @unchecked Sendable {
-  let answers: ResponseStream
+  let responses: ResponseStream
   /// A slow stream is read only when the test calls `read`.
   let isSlow: Bool
   var watches: [Int64: SeenWatch] = [:]
@@ -141,8 +141,8 @@ final class SeenStream: @unchecked Sendable {
   /// The peak number of unread bytes.
   var waitingMost = 0
 
-  init(_ answers: ResponseStream, isSlow: Bool) {
-    self.answers = answers
+  init(_ responses: ResponseStream, isSlow: Bool) {
+    self.responses = responses
     self.isSlow = isSlow
   }
 }
@@ -158,9 +158,9 @@ final class WatchBox: @unchecked Sendable {
   func open(isSlow: Bool = false) -> SeenStream {
     monitor.locked {
       lastStream += 1
-      let answers = ResponseStream(
+      let responses = ResponseStream(
         ReplyAddress(reactor: 0, method: 6, slot: 0, generation: 0, stream: lastStream, startedAt_ns: 0))
-      let stream = SeenStream(answers, isSlow: isSlow)
+      let stream = SeenStream(responses, isSlow: isSlow)
       streams[lastStream] = stream
       return stream
     }
@@ -169,7 +169,7 @@ final class WatchBox: @unchecked Sendable {
   func close(_ stream: SeenStream) {
     monitor.locked {
       stream.isClosed = true
-      streams[stream.answers.address.stream] = nil
+      streams[stream.responses.address.stream] = nil
     }
   }
 
@@ -178,7 +178,7 @@ final class WatchBox: @unchecked Sendable {
     monitor.locked {
       for item in delivery.items {
         onItem?(item)
-        guard let stream = streams[item.stream.address.stream], stream.answers === item.stream else { continue }
+        guard let stream = streams[item.stream.address.stream], stream.responses === item.stream else { continue }
         stream.requestsConsumed += Int(item.requestsConsumed)
         guard item.hasMessage else { continue }
         var out = OutBuffer()
@@ -186,11 +186,11 @@ final class WatchBox: @unchecked Sendable {
         stream.waiting.append((Bytes(out.bytes), item.byteCount))
         out.free()
         stream.waitingMost = max(stream.waitingMost, stream.waiting.reduce(0) { $0 + $1.size })
-        if !stream.isSlow, consume(stream, messages: .max) { drained.append(stream.answers) }
+        if !stream.isSlow, consume(stream, messages: .max) { drained.append(stream.responses) }
       }
       monitor.signal()
     }
-    for answers in drained { onDrained?(answers) }
+    for responses in drained { onDrained?(responses) }
   }
 
   /// Reads up to `messages` messages as the client.
@@ -199,12 +199,12 @@ final class WatchBox: @unchecked Sendable {
       defer { monitor.signal() }
       return consume(stream, messages: messages)
     }
-    if isAwaited { onDrained?(stream.answers) }
+    if isAwaited { onDrained?(stream.responses) }
   }
 
   /// Reads all messages. The caller holds the lock.
   func readLocked(_ stream: SeenStream) {
-    if consume(stream, messages: .max) { onDrained?(stream.answers) }
+    if consume(stream, messages: .max) { onDrained?(stream.responses) }
   }
 
   private func consume(_ stream: SeenStream, messages: Int) -> Bool {
@@ -215,7 +215,7 @@ final class WatchBox: @unchecked Sendable {
       take(response, on: stream)
     }
     stream.waiting.removeFirst(min(messages, stream.waiting.count))
-    return bytes > 0 && stream.answers.take(bytes)
+    return bytes > 0 && stream.responses.take(bytes)
   }
 
   private func take(_ response: WatchResponse, on stream: SeenStream) {
@@ -267,7 +267,7 @@ extension RunningNode {
   func send(_ body: Bytes, on stream: SeenStream) throws {
     let revision = revision
     try RunningNode.call(body) { (body) throws(StatusError) in
-      try node.server.watch(body, on: stream.answers, revision: revision, by: WatchCaller(nil))
+      try node.server.watch(body, on: stream.responses, revision: revision, by: WatchCaller(nil))
     }
   }
 

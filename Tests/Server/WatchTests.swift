@@ -35,7 +35,7 @@ import Testing
     let one = SeenWatch(key: bytes("one"))
     try begin([one], on: other, running)
     running.sink.streams.close(many)
-    running.node.server.endWatch(many.answers)
+    running.node.server.endWatch(many.responses)
     for i in 1...10 {
       _ = try running.put(bytes("one"), [UInt8(i)])
       #expect(running.sink.streams.wait { one.events.count == i })
@@ -212,7 +212,7 @@ import Testing
     let late = SeenWatch(key: bytes("k"))
     try running.watch(late, on: stream)
     #expect(running.sink.streams.wait { late.id == 2 })
-    running.node.server.endWatch(stream.answers)
+    running.node.server.endWatch(stream.responses)
     let figures = running.node.watch.figures
     #expect(running.sink.streams.wait { figures.watchers.load(ordering: .relaxed) == 0 })
     #expect(figures.streams.load(ordering: .relaxed) == 0)
@@ -407,7 +407,7 @@ import Testing
     let (watch, barrier) = (SeenWatch(key: [0], end: [0]), SeenWatch(key: [0], end: [0]))
     try running.watch(watch, on: stream)
     try #require(box.wait { watch.id != nil })
-    running.node.watch.take(.progress, on: stream.answers, revision: 2, by: WatchCaller(nil))
+    running.node.watch.take(.progress, on: stream.responses, revision: 2, by: WatchCaller(nil))
     // The hub handles requests in order, so an early progress response would arrive no later than this one.
     try running.watch(barrier, on: stream)
     try #require(box.wait { barrier.id != nil })
@@ -436,7 +436,7 @@ import Testing
       try #require(box.wait { watch.events.count == 1 }, "try \(i): a change was not told")
       try #require(running.sink.wait(for: address)?.status == .ok)
       // The hub goes idle when its last watcher ends.
-      running.node.server.endWatch(stream.answers)
+      running.node.server.endWatch(stream.responses)
       box.close(stream)
       try #require(box.wait { figures.streams.load(ordering: .relaxed) == 0 })
     }

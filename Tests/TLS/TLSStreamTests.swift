@@ -125,7 +125,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       // The certificate is trusted directly, although it is not a CA.
       ("alice", "alice.pem", nil),
     ] as [(String?, String, String?)])
-  func theServerAcceptsOnlyValidTrustedClientCertificates(_ name: String?, _ trusted: String, _ refusal: String?) throws
+  func theServerAcceptsOnlyValidTrustedClientCertificates(_ name: String?, _ trusted: String, _ rejection: String?) throws
   {
     let server = try makeServer {
       $0.trusted = try file(trusted)
@@ -134,15 +134,15 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     for version in [TLSVersion.v1_2, .v1_3] {
       var pair = try Pair(try makeClient(name) { $0.maxVersion = version }, server)
       pair.run()
-      #expect(pair.server.isOpen == (refusal == nil), "\(version): \(pair.server.failure?.description ?? "let in")")
-      guard let refusal else { continue }
-      #expect(pair.server.failure?.description.contains(refusal) == true, "\(String(describing: pair.server.failure))")
+      #expect(pair.server.isOpen == (rejection == nil), "\(version): \(pair.server.failure?.description ?? "let in")")
+      guard let rejection else { continue }
+      #expect(pair.server.failure?.description.contains(rejection) == true, "\(String(describing: pair.server.failure))")
       #expect(pair.client.failure?.description.hasPrefix("remote error: tls: ") == true)
     }
   }
 
   @Test func revokedCertificatesAndDisallowedNamesAreRejected() throws {
-    func refusal(_ name: String, _ adjust: (inout TLSOptions) throws -> Void) throws -> (String?, String?) {
+    func rejection(_ name: String, _ adjust: (inout TLSOptions) throws -> Void) throws -> (String?, String?) {
       let server = try makeServer {
         $0.trusted = try file("ca.pem")
         $0.verifies = true
@@ -152,38 +152,38 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       pair.run()
       return (pair.server.failure?.description, pair.client.failure?.description)
     }
-    let revoked = try refusal("revoked") { $0.revoked = try file("revoked.crl") }
+    let revoked = try rejection("revoked") { $0.revoked = try file("revoked.crl") }
     #expect(revoked.0?.hasPrefix("transport: certificate serial ") == true)
     #expect(revoked.1 == "remote error: tls: revoked certificate")
-    #expect(try refusal("alice") { $0.revoked = try file("revoked.crl") } == (nil, nil))
-    #expect(try refusal("middle-client") { $0.revoked = try file("middle.crl") }.0 != nil)
-    let other = try refusal("alice") { $0.commonNames = ["bob"] }
+    #expect(try rejection("alice") { $0.revoked = try file("revoked.crl") } == (nil, nil))
+    #expect(try rejection("middle-client") { $0.revoked = try file("middle.crl") }.0 != nil)
+    let other = try rejection("alice") { $0.commonNames = ["bob"] }
     #expect(other == ("client certificate authentication failed", "remote error: tls: bad certificate"))
-    #expect(try refusal("alice") { $0.commonNames = ["bob", "alice"] } == (nil, nil))
-    #expect(try refusal("no-name") { $0.commonNames = ["bob"] }.0 != nil)
-    #expect(try refusal("alice") { $0.hosts = ["example.org", "alice.example.org"] } == (nil, nil))
-    #expect(try refusal("alice") { $0.hosts = ["alice"] }.0 == "client certificate authentication failed")
+    #expect(try rejection("alice") { $0.commonNames = ["bob", "alice"] } == (nil, nil))
+    #expect(try rejection("no-name") { $0.commonNames = ["bob"] }.0 != nil)
+    #expect(try rejection("alice") { $0.hosts = ["example.org", "alice.example.org"] } == (nil, nil))
+    #expect(try rejection("alice") { $0.hosts = ["alice"] }.0 == "client certificate authentication failed")
   }
 
   @Test func theClientVerifiesTheServersNameAndCA() throws {
-    func refusal(_ server: String, _ name: String = "localhost", _ trusted: String = "ca.pem") throws -> String? {
+    func rejection(_ server: String, _ name: String = "localhost", _ trusted: String = "ca.pem") throws -> String? {
       var pair = try Pair(try makeClient { $0.trusted = try file(trusted) }, try makeServer(server), name: name)
       pair.run()
       return pair.client.failure?.description
     }
-    for name in ["localhost", "localhost.", "127.0.0.1", "::1"] { #expect(try refusal("server", name) == nil) }
-    #expect(try refusal("server-chain") == nil)
+    for name in ["localhost", "localhost.", "127.0.0.1", "::1"] { #expect(try rejection("server", name) == nil) }
+    #expect(try rejection("server-chain") == nil)
     #expect(
-      try refusal("strange-server")
+      try rejection("strange-server")
         == "tls: failed to verify certificate: x509: certificate is valid for example.org, not localhost")
-    #expect(try refusal("server", "localhost", "other-ca.pem")?.contains("unknown authority") == true)
+    #expect(try rejection("server", "localhost", "other-ca.pem")?.contains("unknown authority") == true)
     var pair = try Pair(try makeClient { $0.verifies = false }, try makeServer("strange-server"))
     pair.run()
     #expect(pair.client.isOpen)
   }
 
   @Test func aHandshakeFailsWithoutACommonVersionCipherOrProtocol() throws {
-    func refusal(
+    func rejection(
       _ client: TLSPolicy, _ server: TLSPolicy, offers: [String] = ["h2"]
     ) throws -> (String?, String?) {
       var pair = try Pair(client, server, offers: offers)
@@ -191,16 +191,16 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       return (pair.server.failure?.description, pair.client.failure?.description)
     }
     let old = try makeClient { $0.maxVersion = .v1_2 }
-    let version = try refusal(old, try makeServer { $0.minVersion = .v1_3 })
+    let version = try rejection(old, try makeServer { $0.minVersion = .v1_3 })
     #expect(version.0 == "tls: client offered only unsupported versions")
     #expect(version.1 == "remote error: tls: protocol version not supported")
-    let suite = try refusal(
+    let suite = try rejection(
       old,
       try makeServer { $0.cipherSuites = [try #require(CipherSuite(named: "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"))] })
     #expect(suite.0 == "tls: no cipher suite supported by both client and server")
-    let other = try refusal(try makeClient(), try makeServer(), offers: ["spdy/3"])
+    let other = try rejection(try makeClient(), try makeServer(), offers: ["spdy/3"])
     #expect(other.1 == "remote error: tls: no application protocol")
-    #expect(try refusal(try makeClient(), try makeServer(), offers: []) == (nil, nil))
+    #expect(try rejection(try makeClient(), try makeServer(), offers: []) == (nil, nil))
   }
 
   @Test func corruptHandshakeBytesFailWithoutATrap() throws {
@@ -232,7 +232,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
 
   @Test func unusableFilesAreReportedWithTheReason() throws {
     let folder = try TemporaryDirectory()
-    func refusal(_ adjust: (inout TLSOptions) throws -> Void) -> String? {
+    func rejection(_ adjust: (inout TLSOptions) throws -> Void) -> String? {
       do { _ = try makeServer("server", adjust) } catch let error as TLSFileError { return error.description } catch {
         return "\(error)"
       }
@@ -244,17 +244,17 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       return TLSFile(flag: "--given", path: path)
     }
     #expect(
-      refusal { $0.key = TLSFile(flag: "--key-file", path: "/nonexistent") }
+      rejection { $0.key = TLSFile(flag: "--key-file", path: "/nonexistent") }
         == "--key-file /nonexistent: No such file or directory")
-    #expect(refusal { $0.key = try file("alice.key") }?.hasSuffix("tls: private key does not match public key") == true)
-    #expect(refusal { $0.certificate = try file("server.key") }?.contains("no PEM certificate") == true)
+    #expect(rejection { $0.key = try file("alice.key") }?.hasSuffix("tls: private key does not match public key") == true)
+    #expect(rejection { $0.certificate = try file("server.key") }?.contains("no PEM certificate") == true)
     #expect(
-      refusal { $0.certificate = try written("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") }?
+      rejection { $0.certificate = try written("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") }?
         .contains("malformed certificate") == true)
-    #expect(refusal { $0.key = try written("") }?.contains("no private key") == true)
-    #expect(refusal { $0.revoked = try written("x") }?.contains("revocation list") == true)
-    #expect(refusal { $0.trusted = TLSFile(flag: "--given", path: folder.path) }?.contains("Is a directory") == true)
-    #expect(refusal { _ in } == nil)
+    #expect(rejection { $0.key = try written("") }?.contains("no private key") == true)
+    #expect(rejection { $0.revoked = try written("x") }?.contains("revocation list") == true)
+    #expect(rejection { $0.trusted = TLSFile(flag: "--given", path: folder.path) }?.contains("Is a directory") == true)
+    #expect(rejection { _ in } == nil)
   }
 
   @Test func certificatesReloadOnlyOnceTheKeyMatches() throws {

@@ -94,9 +94,9 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   }
 
   @Test func wrongDirectionsUnknownFlagsAndReservedStreamsAreRejected() throws {
-    let answer = frame([], flags: FrameFlags.response)
+    let response = frame([], flags: FrameFlags.response)
     let request = frame([])
-    #expect(throws: FrameError.responseFromClient) { try parse(answer, side: .server) }
+    #expect(throws: FrameError.responseFromClient) { try parse(response, side: .server) }
     #expect(throws: FrameError.requestFromServer) { try parse(request, side: .client) }
     #expect(throws: FrameError.unknownFlags(4)) { try parse(frame([], flags: 4), side: .server) }
     #expect(throws: FrameError.unknownFlags(0x8001)) { try parse(frame([], flags: 0x8001), side: .client) }

@@ -130,7 +130,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
   @Test(arguments: seeds(3)) func mutatedMessagesAreDecodedOrRejected(seed: UInt64) {
     var generator = SeededGenerator(seed)
     var accepted = 0
-    var refused = 0
+    var rejected = 0
     for _ in 0..<400 {
       for var message in FuzzTests.sampleMessages(&generator) {
         for _ in 0..<Int.random(in: 1...4, using: &generator) {
@@ -143,11 +143,11 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
         }
         let count = withExactBytes(message, readAsEverything)
         accepted += count
-        refused += 8 - count
+        rejected += 8 - count
       }
     }
     // Both outcomes must occur.
-    #expect(accepted > 100 && refused > 100)
+    #expect(accepted > 100 && rejected > 100)
   }
 
   @Test(arguments: seeds(3)) func randomBytesNeverTrapADecoder(seed: UInt64) {

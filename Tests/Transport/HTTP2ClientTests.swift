@@ -105,13 +105,13 @@ private final class NghttpClient {
 
 @Suite struct HTTP2ClientTests {
   /// The bytes of a response. The request determines their number, or the error.
-  private static func answer(_ size: Int) -> [UInt8] { [UInt8](count: size) { $0 &* 7 &+ size } }
+  private static func response(_ size: Int) -> [UInt8] { [UInt8](count: size) { $0 &* 7 &+ size } }
 
   private static func serve(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.contains(.clientEnded), !stream.pointee.flags.contains(.ending) else { return }
     guard stream.pointee.route.number != 0 else { return session.end(stream, StatusCode.unimplemented.rawValue, "no \(session.path(stream)) \u{e9}%") }
     while case .message(let body, _) = session.message(stream) {
-      let bytes = answer(body.prefix(3).reduce(0) { $0 << 8 | Int($1) })
+      let bytes = response(body.prefix(3).reduce(0) { $0 << 8 | Int($1) })
       let isLast = !stream.pointee.route.isStream
       let isSent = session.send(stream, isLast: isLast) { out in bytes.withUnsafeBytes { out.append($0) } }
       #expect(isSent)
@@ -158,7 +158,7 @@ private final class NghttpClient {
       if call.path.hasPrefix("/nowhere") {
         #expect(seen.fields["grpc-status"] == "12" && seen.fields["grpc-message"] == "no \(call.path) %C3%A9%25")
       } else {
-        let isRight = seen.data == call.sizes.flatMap { [0] + bigEndian(UInt32($0)) + HTTP2ClientTests.answer($0) }
+        let isRight = seen.data == call.sizes.flatMap { [0] + bigEndian(UInt32($0)) + HTTP2ClientTests.response($0) }
         #expect(seen.fields["grpc-status"] == "0" && isRight, "\(call.sizes): \(seen.data.count) bytes")
       }
     }

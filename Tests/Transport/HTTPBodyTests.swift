@@ -67,17 +67,17 @@ private func read(
   }
 
   @Test func ambiguousBodyLengthHeadersAreRejected() {
-    func isRefused(_ fields: String, version: Int = 1) -> Bool {
+    func isRejected(_ fields: String, version: Int = 1) -> Bool {
       head("POST / HTTP/1.\(version)\r\nHost: x\r\n\(fields)\r\n\r\n") == nil
     }
-    #expect(isRefused("Content-Length: 3\r\nTransfer-Encoding: chunked"))
-    #expect(isRefused("Transfer-Encoding: chunked\r\nContent-Length: 3"))
-    #expect(isRefused("Content-Length: 3\r\nContent-Length: 4"))
-    #expect(isRefused("Content-Length: +3") && isRefused("Content-Length: 3, 4") && isRefused("Content-Length: "))
-    #expect(isRefused("Content-Length: 99999999999999999999") && isRefused("Transfer-Encoding: chunked", version: 0))
+    #expect(isRejected("Content-Length: 3\r\nTransfer-Encoding: chunked"))
+    #expect(isRejected("Transfer-Encoding: chunked\r\nContent-Length: 3"))
+    #expect(isRejected("Content-Length: 3\r\nContent-Length: 4"))
+    #expect(isRejected("Content-Length: +3") && isRejected("Content-Length: 3, 4") && isRejected("Content-Length: "))
+    #expect(isRejected("Content-Length: 99999999999999999999") && isRejected("Transfer-Encoding: chunked", version: 0))
     #expect(head("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\n")?.body == .bytes(3))
     #expect(head("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: Chunked\r\n\r\n")?.body == .chunked)
-    #expect(isRefused("Transfer-Encoding: gzip") && isRefused("Transfer-Encoding: gzip, chunked"))
+    #expect(isRejected("Transfer-Encoding: gzip") && isRejected("Transfer-Encoding: gzip, chunked"))
     #expect(
       head("POST / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\nContent-Length: 1\r\n\r\n")?.expectsContinue == true)
   }

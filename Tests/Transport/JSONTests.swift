@@ -29,7 +29,7 @@ private func wire(_ json: String, _ message: String) -> [UInt8]? {
   return result.error == nil && result.outcome == .message(end: json.utf8.count) ? result.wire : nil
 }
 
-private func refusal(_ json: String, _ message: String = "RangeRequest") -> String? {
+private func rejection(_ json: String, _ message: String = "RangeRequest") -> String? {
   let result = converted(Array(json.utf8), message)
   if let error = result.error { return error }
   return result.outcome == .incomplete ? "unexpected EOF" : nil
@@ -98,17 +98,17 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
       (#"{"a":-}"#, "invalid character '}' in numeric literal"),
       (#"{"a":tru}"#, "invalid character '}' in literal true (expecting 'e')"),
     ] {
-      #expect(refusal(text) == words, "\(text)")
+      #expect(rejection(text) == words, "\(text)")
     }
     #expect(
-      refusal(#"{"success":{}}"#, "TxnRequest")
+      rejection(#"{"success":{}}"#, "TxnRequest")
         == "json: cannot unmarshal object into Go value of type []json.RawMessage")
-    #expect(refusal(#"{"success":[null]}"#, "TxnRequest") != nil)
+    #expect(rejection(#"{"success":[null]}"#, "TxnRequest") != nil)
   }
 
   @Test func nestingDepthIsBoundedAndDeepRequestsConvertQuickly() throws {
     let deep = String(repeating: "[", count: 100_000)
-    #expect(refusal(deep) == "exceeded max depth")
+    #expect(rejection(deep) == "exceeded max depth")
     // Transactions in each other with two MiB inside the innermost: time must not grow with depth times size.
     let value = String(repeating: "A", count: 2 << 20)
     var text = #"{"success":[{"request_put":{"key":"YQ==","value":"\#(value)"}}]}"#

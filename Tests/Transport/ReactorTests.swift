@@ -49,8 +49,8 @@ struct ReactorTests {
     let socket = try PlainSocket(server)
     let garbage = [UInt8](repeating: 0xff, count: 300_000)
     try socket.send(request("E", "ok") + garbage)
-    let answer = try socket.receiveToEnd()
-    #expect(answer == request("E", "ok") + Array("bad frame".utf8))
+    let response = try socket.receiveToEnd()
+    #expect(response == request("E", "ok") + Array("bad frame".utf8))
   }
 
   @Test(arguments: kinds)
@@ -136,9 +136,9 @@ struct ReactorTests {
     for round in 0..<3 {
       for (i, socket) in sockets.enumerated() { try socket.send(request("E", "\(round) \(i)") + request("D", "\(i)")) }
       for (i, socket) in sockets.enumerated() {
-        var answers = [try socket.frame(), try socket.frame()]
-        answers.sort { $0[0] > $1[0] }
-        #expect(answers == [Array("E\(round) \(i)".utf8), Array("D\(i)".utf8)])
+        var responses = [try socket.frame(), try socket.frame()]
+        responses.sort { $0[0] > $1[0] }
+        #expect(responses == [Array("E\(round) \(i)".utf8), Array("D\(i)".utf8)])
       }
     }
     // Both reactors accept, and each looks at the loads before it counts its own: near even, not exactly.
@@ -158,9 +158,9 @@ struct ReactorTests {
       try socket.send(request("E", "x"))
       _ = try socket.frame()
     }
-    let refused = try PlainSocket(server)
-    try refused.send(request("E", "x"))
-    #expect(try refused.receiveToEnd() == Array("too many connections".utf8))
+    let rejected = try PlainSocket(server)
+    try rejected.send(request("E", "x"))
+    #expect(try rejected.receiveToEnd() == Array("too many connections".utf8))
     for socket in served {
       try socket.send(request("E", "y"))
       #expect(try socket.frame() == Array("Ey".utf8))
@@ -236,12 +236,12 @@ struct ReactorTests {
       server.log.workers.resume()
     }
     answering.start()
-    let answer = Mutex2<[UInt8]>([])
+    let response = Mutex2<[UInt8]>([])
     let reader = DispatchGroup()
-    DispatchQueue.global().async(group: reader) { answer.value = (try? waiting.receiveToEnd()) ?? [] }
+    DispatchQueue.global().async(group: reader) { response.value = (try? waiting.receiveToEnd()) ?? [] }
     let took = server.stop(within_ms: 60_000)
     reader.wait()
-    #expect(answer.value == request("D", "in flight"))
+    #expect(response.value == request("D", "in flight"))
     #expect(took < 60, "it ran to its limit")
     #expect(try idle.receiveToEnd() == [])
     #expect(throws: SocketError.self) { try PlainSocket(server.port) }

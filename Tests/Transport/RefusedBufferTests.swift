@@ -4,7 +4,7 @@ import NeedletailTransport
 import Testing
 
 @Suite(.serialized) struct RefusedBufferTests {
-  private func refusing<R>(beyond limit: Int, _ body: () throws -> R) rethrows -> R {
+  private func rejecting<R>(beyond limit: Int, _ body: () throws -> R) rethrows -> R {
     OutBuffer.allocationLimit.store(limit, ordering: .relaxed)
     defer { OutBuffer.allocationLimit.store(.max, ordering: .relaxed) }
     return try body()
@@ -13,7 +13,7 @@ import Testing
   private func contents(_ buffer: OutBuffer) -> [UInt8] { Array(buffer.bytes) }
 
   @Test func aFailedAllocationKeepsEarlierBytes() {
-    refusing(beyond: 1 << 10) {
+    rejecting(beyond: 1 << 10) {
       var buffer = OutBuffer.fallible
       defer { buffer.free() }
       let first = [UInt8](repeating: 7, count: 1_000)
@@ -43,7 +43,7 @@ import Testing
 
   /// More than 4 GiB, counted and never written.
   @Test func aBodyTooLongForTheLengthFieldIsDiscarded() {
-    refusing(beyond: 1 << 10) {
+    rejecting(beyond: 1 << 10) {
       var buffer = OutBuffer.fallible
       defer { buffer.free() }
       buffer.append("before")
@@ -61,7 +61,7 @@ import Testing
   }
 
   @Test func aBufferIsReusableAfterItsFirstAllocationFails() {
-    refusing(beyond: 100) {
+    rejecting(beyond: 100) {
       var buffer = OutBuffer.fallible
       [UInt8](repeating: 8, count: 101).withUnsafeBytes { buffer.append($0) }
       #expect(buffer.isRejected && buffer.count == 101)
@@ -82,7 +82,7 @@ import Testing
   }
 
   @Test func theAllocationLimitAppliesOnlyToFallibleBuffers() {
-    refusing(beyond: 100) {
+    rejecting(beyond: 100) {
       var buffer = OutBuffer()
       defer { buffer.free() }
       [UInt8](repeating: 8, count: 10_000).withUnsafeBytes { buffer.append($0) }

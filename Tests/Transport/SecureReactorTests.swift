@@ -44,7 +44,7 @@ private final class SecureServer: @unchecked Sendable {
     echo = try EchoServer(kind, reactors: reactors, limits: limits, security: (listeners, security))
   }
 
-  var refusals: [String] { said.list }
+  var rejections: [String] { said.list }
 
   func stop() {
     echo.stop()
@@ -159,7 +159,7 @@ struct SecureReactorTests {
     let socket = try SecureSocket(server)
     for byte in request("E", "small") { try socket.send([byte]) }
     #expect(try socket.receive(exactly: 10) == request("E", "small"))
-    #expect(server.refusals.isEmpty)
+    #expect(server.rejections.isEmpty)
   }
 
   @Test(arguments: kinds, seeds(2))
@@ -183,7 +183,7 @@ struct SecureReactorTests {
       for (socket, request) in zip(sockets, requests) { #expect(try socket.receive(exactly: request.count) == request) }
     }
     for socket in sockets { #expect(try socket.receiveToEnd().isEmpty) }
-    #expect(server.refusals.isEmpty)
+    #expect(server.rejections.isEmpty)
   }
 
   @Test(arguments: kinds)
@@ -278,9 +278,9 @@ struct SecureReactorTests {
     let other = try PlainSocket(server.echo)
     try other.send(request("E", "hello"))
     #expect(try other.receiveToEnd().isEmpty)
-    #expect(eventually { server.refusals.count == 4 })
-    #expect(server.refusals.contains("tls: client didn't provide a certificate"))
-    #expect(server.refusals.contains("tls: first record does not look like a TLS handshake"))
+    #expect(eventually { server.rejections.count == 4 })
+    #expect(server.rejections.contains("tls: client didn't provide a certificate"))
+    #expect(server.rejections.contains("tls: first record does not look like a TLS handshake"))
   }
 
   @Test(arguments: kinds)
@@ -326,7 +326,7 @@ struct SecureReactorTests {
       #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
       // New handshakes evicted some of the pending ones.
       let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
-      #expect(server.refusals.filter { reasons.contains($0) }.count == half.count && Set(server.refusals).count == 2)
+      #expect(server.rejections.filter { reasons.contains($0) }.count == half.count && Set(server.rejections).count == 2)
       let next = try meter.step { try SecureSocket(server) }
       try next.send(request("E", "y"))
       #expect(try next.receive(exactly: 6) == request("E", "y"))
@@ -357,7 +357,7 @@ struct SecureReactorTests {
     try put("revoked.crl")
     #expect(eventually { if case .reloaded = server.endpoint.look() { true } else { false } })
     #expect(eventually { server.echo.connections() == 1 })
-    #expect(server.refusals.contains { $0.hasPrefix("transport: certificate serial ") })
+    #expect(server.rejections.contains { $0.hasPrefix("transport: certificate serial ") })
     try alice.send(request("E", "y"))
     #expect(try alice.receive(exactly: 6) == request("E", "y"))
     #expect(throws: TLSFailure.self) { _ = try SecureSocket(server, certificate: "revoked").receive(exactly: 1) }

@@ -77,17 +77,17 @@ import Testing
     device.capacity = 100 << 10
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     var index: UInt64 = 0
-    var refused: WALError?
-    while refused == nil, index < 2000 {
+    var rejected: WALError?
+    while rejected == nil, index < 2000 {
       let entry = Entry(index: index + 1, term: 1, payload: payload(index, 500))
       do throws(WALError) {
         try wal.append(entry)
         index += 1
         if index % 4 == 0 { try wal.submit() }
-      } catch { refused = error }
+      } catch { rejected = error }
     }
-    guard case .noSpace = refused else {
-      Issue.record("\(String(describing: refused))")
+    guard case .noSpace = rejected else {
+      Issue.record("\(String(describing: rejected))")
       return
     }
     #expect(wal.failure == nil && wal.hasOpenGroup)
@@ -107,7 +107,7 @@ import Testing
   /// A copy-on-write disk is full at random times. Rejected writes are repeated at the same place and in order. A power
   /// cut in between leaves a legal prefix, as always.
   @Test func writesRejectedByAFullDiskAreRetriedInOrder() throws {
-    var refusals = 0
+    var rejections = 0
     for seed in 1...40 as ClosedRange<UInt64> {
       let device = SimulatedLogDevice()
       let driver = Driver(device, smallOptions(), seed: seed)
@@ -115,7 +115,7 @@ import Testing
       try driver.open()
       for _ in 0..<150 {
         if random.chance(20) { device.rejectsWrites.toggle() }
-        do { try driver.step() } catch WALError.noSpace { refusals += 1 }
+        do { try driver.step() } catch WALError.noSpace { rejections += 1 }
         guard random.chance(10) else { continue }
         let found = try replay(device.crashImage { _ in random.chance(50) }, smallOptions())
         #expect(driver.model.prefix(of: found.log, last: found.report.last) != nil, "seed \(seed): \(found.report)")
@@ -129,7 +129,7 @@ import Testing
       let found = try replay(device, smallOptions())
       #expect(found.report.last == driver.model.last && !device.sawChangedBuffer, "seed \(seed)")
     }
-    #expect(refusals > 100)
+    #expect(rejections > 100)
   }
 
   /// The log of a killed process is read on a disk without space for another segment, and continues once there is

@@ -198,13 +198,13 @@ import Testing
   }
 
   @Test func anErrorFromTheReplayCallbackFailsTheOpen() throws {
-    struct Refusal: Error {}
+    struct Rejection: Error {}
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     try write(wal, 1...2)
     wal.close()
     #expect(throws: WALError.replayRefused("Refusal()")) {
-      try WAL.open(device: device, options: smallOptions()) { _ in throw Refusal() }
+      try WAL.open(device: device, options: smallOptions()) { _ in throw Rejection() }
     }
   }
 

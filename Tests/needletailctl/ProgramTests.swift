@@ -143,8 +143,8 @@ private final class Counter: @unchecked Sendable {
         +-----+-------+-----------------+--------------+---------+-------+
 
         """)
-    let refused = try run(server, "put", "foo", "x", "-w", "table")
-    #expect(refused.status == 4 && refused.errors == "Error: table not supported as output format\n")
+    let rejected = try run(server, "put", "foo", "x", "-w", "table")
+    #expect(rejected.status == 4 && rejected.errors == "Error: table not supported as output format\n")
     #expect(server.contents[Array("foo".utf8)]?.value == Array("a\nb".utf8))
   }
 
@@ -205,9 +205,9 @@ private final class Counter: @unchecked Sendable {
     #expect(
       try run(server, "endpoint", "hashkv", "-w", "table").output.contains("|    ENDPOINT     |    HASH    |\n"))
     let future = "etcdserver: mvcc: required revision is a future revision"
-    let refused = try run(server, "endpoint", "hashkv", "--rev=99", "-w", "json")
-    #expect(refused.status == 1 && refused.output == "[]\n")
-    #expect(refused.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
+    let rejected = try run(server, "endpoint", "hashkv", "--rev=99", "-w", "json")
+    #expect(rejected.status == 1 && rejected.output == "[]\n")
+    #expect(rejected.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
   }
 
   @Test func checkFailsOnAnUnknownLoadAUsedPrefixOrMissingMetrics() throws {
@@ -321,9 +321,9 @@ private final class Counter: @unchecked Sendable {
     let wanted = (0..<9).map { "k\($0)\nv\($0)\n" }.joined()
     #expect(try run(server, "get", "k", "--prefix").output == wanted)
     #expect(server.received.filter { $0.method == .rangeStream }.count == 3)
-    let refused = try run(server, "get", "k", "--prefix", "--rev", "99")
+    let rejected = try run(server, "get", "k", "--prefix", "--rev", "99")
     #expect(
-      refused.status == 1 && refused.errors == "Error: etcdserver: mvcc: required revision is a future revision\n")
+      rejected.status == 1 && rejected.errors == "Error: etcdserver: mvcc: required revision is a future revision\n")
     // A descending range, and a range whose end precedes its start.
     #expect(try run(server, "get", "k7", "k9", "--order", "DESCEND").output == "k8\nv8\nk7\nv7\n")
     #expect(try run(server, "get", "k9", "k7").output == "")
@@ -381,10 +381,10 @@ private final class Counter: @unchecked Sendable {
       (["move-leader"], "move-leader command needs 1 argument"),
       (["move-leader", "zz"], bad), (["move-leader", "5"], "etcdserver: bad leader transferee"),
     ] {
-      let refused = try run(server, line)
+      let rejected = try run(server, line)
       // A server's rejection exits with the general failure status.
       let status: Int32 = why.hasPrefix("etcdserver") ? 1 : 128
-      #expect(refused.status == status && refused.errors == "Error: \(why)\n", "\(line)")
+      #expect(rejected.status == status && rejected.errors == "Error: \(why)\n", "\(line)")
     }
     #expect(try run(server, "defrag").output == "Finished defragmenting etcd member[\(server.endpoint.text)]\n")
     // Uses a private socket path, because any process could be listening on a port.
@@ -414,9 +414,9 @@ private final class Counter: @unchecked Sendable {
     #expect(cut.errors.contains("resume with --skip 70"))
     // The server rejects one line.
     server.onRequest { $0.key == Array("k7".utf8) ? .fail(.resourceExhausted, "no room") : .serve }
-    let refused = try run(server, "load", "-", input: lines.joined(separator: "\n"))
-    #expect(refused.status == 1 && refused.output == "loaded 7\n")
-    #expect(refused.errors.hasPrefix("Error: standard input, line 8: no room\n"))
+    let rejected = try run(server, "load", "-", input: lines.joined(separator: "\n"))
+    #expect(rejected.status == 1 && rejected.output == "loaded 7\n")
+    #expect(rejected.errors.hasPrefix("Error: standard input, line 8: no room\n"))
     let missing = try run(server, "load", "/nonexistent/file")
     #expect(missing.status == 1 && missing.errors.hasPrefix("Error: can't open /nonexistent/file: "))
     let short = try run(server, "load", "-", "--skip", "5", input: lines[0])
@@ -452,8 +452,8 @@ private final class Counter: @unchecked Sendable {
     let server = try FakeServer()
     defer { server.stop() }
     _ = try run(server, "put", "a", "1")
-    let refused = try run(server, "put", "a")
-    #expect(refused.status == 128 && refused.errors.contains("input from stdin"))
+    let rejected = try run(server, "put", "a")
+    #expect(rejected.status == 128 && rejected.errors.contains("input from stdin"))
     #expect(try run(server, "get", "a").output == "a\n1\n")
     #expect(try run(server, "put", "a", "").output == "OK\n")
   }
@@ -474,8 +474,8 @@ private final class Counter: @unchecked Sendable {
     let (pipe, link) = (folder.path + "/pipe", folder.path + "/link")
     #expect(mkfifo(pipe, 0o600) == 0 && symlink(pipe, link) == 0)
     for path in [pipe, link, folder.path] {
-      let refused = try run(server, "snapshot", "save", path)
-      #expect(refused.status == 128 && refused.errors.hasPrefix("Error: can't save to \(path): it is "), "\(path)")
+      let rejected = try run(server, "snapshot", "save", path)
+      #expect(rejected.status == 128 && rejected.errors.hasPrefix("Error: can't save to \(path): it is "), "\(path)")
     }
     #expect(try FileManager.default.destinationOfSymbolicLink(atPath: link) == pipe)
     #expect(server.received.isEmpty)

@@ -16,8 +16,8 @@ import Testing
     for client in clients {
       _ = try client.range(RangeRequest(.key([0])))
       let body = try client.callAll(.hashKV, HashKVRequest(revision).encoded())[0].result.get()
-      let answer = try body.withUnsafeBytes { try HashResponse($0) }
-      found.insert([answer.hash, UInt32(truncatingIfNeeded: answer.compactRevision)])
+      let response = try body.withUnsafeBytes { try HashResponse($0) }
+      found.insert([response.hash, UInt32(truncatingIfNeeded: response.compactRevision)])
     }
     return found
   }

@@ -88,38 +88,38 @@ import Testing
       progress: ProgressMap(), leader: 1, learnersMax: 1, isStrict: true)
   }
 
-  private func refusal(_ body: () throws(StatusError) -> Void) -> String? {
+  private func rejection(_ body: () throws(StatusError) -> Void) -> String? {
     do throws(StatusError) { try body() } catch { return error.message }
     return nil
   }
 
   @Test func aRemovalLeavesAQuorumOfLiveMembers() {
     let rules = rules([member(1), member(2), member(3)], connected: [1], reconnected: [2])
-    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(2) } == MemberRules.unhealthy.message)
-    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(1) } == MemberRules.unhealthy.message)
-    #expect(refusal { () throws(StatusError) in try rules.checkRemoving(3) } == nil)
+    #expect(rejection { () throws(StatusError) in try rules.checkRemoving(2) } == MemberRules.unhealthy.message)
+    #expect(rejection { () throws(StatusError) in try rules.checkRemoving(1) } == MemberRules.unhealthy.message)
+    #expect(rejection { () throws(StatusError) in try rules.checkRemoving(3) } == nil)
   }
 
   /// A change that would lose the quorum is rejected with etcd's error text.
   @Test func membershipChangesThatEndangerTheQuorumAreRejected() {
     let three = [member(1), member(2), member(3)]
     let all = rules(three, connected: [1, 2, 3])
-    #expect(refusal { () throws(StatusError) in try all.checkAdding(member(4, started: false).member) } == nil)
+    #expect(rejection { () throws(StatusError) in try all.checkAdding(member(4, started: false).member) } == nil)
     #expect(
-      refusal { () throws(StatusError) in try all.checkAdding(member(3).member) }?.contains("already exist") == true)
+      rejection { () throws(StatusError) in try all.checkAdding(member(3).member) }?.contains("already exist") == true)
     let two = rules(three, connected: [1, 2])
     let unhealthy = "etcdserver: unhealthy cluster"
-    #expect(refusal { () throws(StatusError) in try two.checkAdding(member(4, started: false).member) } == unhealthy)
-    #expect(refusal { () throws(StatusError) in try two.checkRemoving(2) } == unhealthy)
-    #expect(refusal { () throws(StatusError) in try two.checkRemoving(3) } == nil)
-    #expect(refusal { () throws(StatusError) in try two.checkRemoving(9) } == StatusError.memberNotFound.message)
+    #expect(rejection { () throws(StatusError) in try two.checkAdding(member(4, started: false).member) } == unhealthy)
+    #expect(rejection { () throws(StatusError) in try two.checkRemoving(2) } == unhealthy)
+    #expect(rejection { () throws(StatusError) in try two.checkRemoving(3) } == nil)
+    #expect(rejection { () throws(StatusError) in try two.checkRemoving(9) } == StatusError.memberNotFound.message)
     let fresh = rules([member(1), member(2, started: false)], connected: [1])
     #expect(
-      refusal { () throws(StatusError) in try fresh.checkAdding(member(4, started: false).member) }
+      rejection { () throws(StatusError) in try fresh.checkAdding(member(4, started: false).member) }
         == StatusError.notEnoughStarted.message)
-    #expect(refusal { () throws(StatusError) in try fresh.checkRemoving(1) } == StatusError.notEnoughStarted.message)
+    #expect(rejection { () throws(StatusError) in try fresh.checkRemoving(1) } == StatusError.notEnoughStarted.message)
     let lone = rules([member(1)], connected: [1])
-    #expect(refusal { () throws(StatusError) in try lone.checkAdding(member(4, started: false).member) } == nil)
-    #expect(refusal { () throws(StatusError) in try lone.checkRemoving(1) } == StatusError.notEnoughStarted.message)
+    #expect(rejection { () throws(StatusError) in try lone.checkAdding(member(4, started: false).member) } == nil)
+    #expect(rejection { () throws(StatusError) in try lone.checkRemoving(1) } == StatusError.notEnoughStarted.message)
   }
 }

@@ -47,12 +47,12 @@ private func connect() throws -> (dialled: PeerConnection, accepted: PeerConnect
 /// Performs a handshake and returns each side's error.
 private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (dialler: String?, listener: String?) {
   let (dialled, accepted) = try connect()
-  let refusal = Guarded<String?>(nil)
+  let rejection = Guarded<String?>(nil)
   let thread = try Thread("listener") {
     do {
       accepted.cipher = try listener.welcome(accepted.descriptor)
     } catch {
-      refusal.withLock { $0 = "\(error)" }
+      rejection.withLock { $0 = "\(error)" }
       PeerHandshake(accepted.descriptor).linger()
     }
   }
@@ -60,7 +60,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   do { dialled.cipher = try dialler.greet(dialled.descriptor, "127.0.0.1") } catch { why = error.description }
   if why != nil { shutdown(dialled.descriptor, Int32(SHUT_WR)) }
   thread.join()
-  let theirs = refusal.withLock { $0 }
+  let theirs = rejection.withLock { $0 }
   // With TLS 1.3 the dialer learns of a rejection only after its own handshake has finished.
   if why == nil, theirs != nil {
     let socket = PeerSocket(id: 1, dialled, isDialed: true)
@@ -94,22 +94,22 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
       ),
     ] as [(String?, String, String?, String?)])
   func bothPeersRejectAnInvalidCertificate(
-    _ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRefused: String?
+    _ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRejected: String?
   ) throws {
     let found = try meet(try security(dialler), try security(listener))
-    #expect((found.listener == nil) == (whyRefused == nil), "\(found)")
-    if let whyRefused { #expect(found.listener?.contains(whyRefused) == true, "\(found)") }
+    #expect((found.listener == nil) == (whyRejected == nil), "\(found)")
+    if let whyRejected { #expect(found.listener?.contains(whyRejected) == true, "\(found)") }
     if let whyNot { #expect(found.dialler?.contains(whyNot) == true, "\(found)") }
   }
 
   @Test func allowedNamesAndRevocationListsApplyToPeerHandshakes() throws {
     let member = try security("member")
     let others = try security("member") { $0.commonNames = ["other"] }
-    let refusal = "client certificate authentication failed"
-    #expect(try meet(member, others) == ("remote error: tls: bad certificate", refusal))
-    #expect(try meet(others, member) == (refusal, "remote error: tls: bad certificate"))
+    let rejection = "client certificate authentication failed"
+    #expect(try meet(member, others) == ("remote error: tls: bad certificate", rejection))
+    #expect(try meet(others, member) == (rejection, "remote error: tls: bad certificate"))
     let hosts = try security("member") { $0.hosts = ["other.invalid"] }
-    #expect(try meet(member, hosts).listener == refusal)
+    #expect(try meet(member, hosts).listener == rejection)
     let own = try security("member") { $0.commonNames = ["other", "member"] }
     #expect(try meet(own, own) == (nil, nil))
     let strict = try security("member") { $0.revoked = try file("revoked.crl") }
