@@ -23,18 +23,24 @@ import Testing
     let fixture = try Fixture()
     let key = Bytes("k".utf8)
     expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [])) }
-    expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [], end: [0])) }
+    expectError(.invalidArgument, "etcdserver: key is not provided") {
+      _ = try fixture.range(RangeSpec(key: [], end: [0]))
+    }
     expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.put([], [1]) }
     expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.delete([]) }
     expectError(.invalidArgument, "etcdserver: value is provided") { _ = try fixture.put(key, [1], ignoreValue: true) }
-    expectError(.invalidArgument, "etcdserver: lease is provided") { _ = try fixture.put(key, [], lease: 1, ignoreLease: true) }
+    expectError(.invalidArgument, "etcdserver: lease is provided") {
+      _ = try fixture.put(key, [], lease: 1, ignoreLease: true)
+    }
     expectError(.invalidArgument, "etcdserver: key not found") { _ = try fixture.put(key, [], ignoreValue: true) }
     expectError(.invalidArgument, "etcdserver: key not found") { _ = try fixture.put(key, [1], ignoreLease: true) }
     expectError(.notFound, "etcdserver: requested lease not found") { _ = try fixture.put(key, [1], lease: 77) }
     expectError(.outOfRange, "etcdserver: mvcc: required revision is a future revision") {
       _ = try fixture.range(RangeSpec(key: key, revision: 2))
     }
-    expectError(.invalidArgument, "etcdserver: request is too large: the key is longer than \(fixture.store.keyLimit) bytes") {
+    expectError(
+      .invalidArgument, "etcdserver: request is too large: the key is longer than \(fixture.store.keyLimit) bytes"
+    ) {
       _ = try fixture.put(Bytes(repeating: 1, count: fixture.store.keyLimit + 1), [1])
     }
     #expect(MVCCError.requestTooLarge.message == "etcdserver: request is too large")

@@ -63,7 +63,9 @@ extension Fixture {
     #expect(throws: MVCCError.leaseTTLTooLarge) { _ = try fixture.grant(8, ttl: 9_000_000_001) }
     #expect(throws: MVCCError.leaseNotFound) { _ = try fixture.revoke(8) }
     #expect(throws: MVCCError.leaseNotFound) { _ = try fixture.put([1], [1], lease: 8) }
-    #expect(MVCCError.leaseExists.statusCode == .failedPrecondition && MVCCError.leaseExists.message == "etcdserver: lease already exists")
+    #expect(
+      MVCCError.leaseExists.statusCode == .failedPrecondition
+        && MVCCError.leaseExists.message == "etcdserver: lease already exists")
     #expect(MVCCError.leaseTTLTooLarge.statusCode == .outOfRange)
     #expect(MVCCError.leaseTTLTooLarge.message == "etcdserver: too large lease TTL")
     #expect(MVCCError.leaseNotFound.statusCode == .notFound)

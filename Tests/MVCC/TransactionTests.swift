@@ -77,26 +77,32 @@ import Testing
     expect(TxnSpec(compares: [CompareSpec(key: [])]), .keyNotProvided, .invalidArgument, empty, in: fixture)
     expect(TxnSpec(success: [put("")]), .keyNotProvided, .invalidArgument, empty, in: fixture)
     expect(TxnSpec(failure: [get("")]), .keyNotProvided, .invalidArgument, empty, in: fixture)
-    expect(TxnSpec(failure: [.txn(TxnSpec(success: [delete("")]))]), .keyNotProvided, .invalidArgument, empty, in: fixture)
+    expect(
+      TxnSpec(failure: [.txn(TxnSpec(success: [delete("")]))]), .keyNotProvided, .invalidArgument, empty, in: fixture)
     expect(TxnSpec(success: [put("a"), put("a")]), .duplicateKey, .invalidArgument, double, in: fixture)
     expect(TxnSpec(success: [put("b"), delete("a", "c")]), .duplicateKey, .invalidArgument, double, in: fixture)
     expect(TxnSpec(failure: [delete("b"), put("b")]), .duplicateKey, .invalidArgument, double, in: fixture)
     let deletes = TxnSpec(success: [delete("a")])
     expect(TxnSpec(success: [.txn(deletes), put("a")]), .duplicateKey, .invalidArgument, double, in: fixture)
     expect(
-      TxnSpec(success: [.txn(deletes), .txn(TxnSpec(success: [put("a")]))]), .duplicateKey, .invalidArgument, double, in: fixture)
+      TxnSpec(success: [.txn(deletes), .txn(TxnSpec(success: [put("a")]))]), .duplicateKey, .invalidArgument, double,
+      in: fixture)
     expect(TxnSpec(success: [.none]), .keyNotFound, .invalidArgument, "etcdserver: key not found", in: fixture)
     var keeps = PutSpec(key: [120])
     keeps.ignoreValue = true
-    expect(TxnSpec(success: [put("k"), .put(keeps)]), .keyNotFound, .invalidArgument, "etcdserver: key not found", in: fixture)
+    expect(
+      TxnSpec(success: [put("k"), .put(keeps)]), .keyNotFound, .invalidArgument, "etcdserver: key not found",
+      in: fixture)
     keeps.value = [1]
-    expect(TxnSpec(success: [.put(keeps)]), .valueProvided, .invalidArgument, "etcdserver: value is provided", in: fixture)
+    expect(
+      TxnSpec(success: [.put(keeps)]), .valueProvided, .invalidArgument, "etcdserver: value is provided", in: fixture)
     var leased = PutSpec(key: [120], lease: 4)
     expect(
       TxnSpec(success: [put("k"), .put(leased)]), .leaseNotFound, .notFound, "etcdserver: requested lease not found",
       in: fixture)
     leased.ignoreLease = true
-    expect(TxnSpec(success: [.put(leased)]), .leaseProvided, .invalidArgument, "etcdserver: lease is provided", in: fixture)
+    expect(
+      TxnSpec(success: [.put(leased)]), .leaseProvided, .invalidArgument, "etcdserver: lease is provided", in: fixture)
     expect(
       TxnSpec(success: [put("k"), get("k", revision: 3)]), .futureRevision, .outOfRange,
       "etcdserver: mvcc: required revision is a future revision", in: fixture)
@@ -118,7 +124,8 @@ import Testing
     let comparisons = [CompareSpec](repeating: CompareSpec(key: [1]), count: 129)
     expect(TxnSpec(compares: comparisons), .tooManyOperations, .invalidArgument, text, in: fixture)
     #expect(try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: puts(127)))])).revision == 3)
-    expect(TxnSpec(success: [.txn(TxnSpec(success: puts(128)))]), .tooManyOperations, .invalidArgument, text, in: fixture)
+    expect(
+      TxnSpec(success: [.txn(TxnSpec(success: puts(128)))]), .tooManyOperations, .invalidArgument, text, in: fixture)
   }
 
   /// Both branches of a nested transaction may put the same key. A put that keeps the value of a key deleted earlier in

@@ -228,7 +228,8 @@ private final class GuardedServer {
 }
 
 @Suite struct AccessMatrixTests {
-  @Test(arguments: RaisedAlarm.allCases) private func eachCallIsAllowedOnlyForAuthorizedUsers(alarm: RaisedAlarm) throws {
+  @Test(arguments: RaisedAlarm.allCases) private func eachCallIsAllowedOnlyForAuthorizedUsers(alarm: RaisedAlarm) throws
+  {
     let guarded = try GuardedServer(alarm: alarm)
     defer { guarded.server.stop() }
     var count = 0

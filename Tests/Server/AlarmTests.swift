@@ -97,7 +97,8 @@ extension RunningNode {
     #expect(try running.alarms().isEmpty && running.tryPut([1], []).status == .ok)
   }
 
-  static let noSpace = NodeResponse(status: .resourceExhausted, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
+  static let noSpace = NodeResponse(
+    status: .resourceExhausted, body: Bytes("etcdserver: mvcc: database space exceeded".utf8))
   static let corrupt = NodeResponse(status: .dataLoss, body: Bytes("etcdserver: corrupt cluster".utf8))
 
   private func member(_ running: RunningNode, _ alarm: Int32) -> AlarmMember {
@@ -275,7 +276,8 @@ extension RunningNode {
         $0.checkpoint.afterReplay = round % 2 == 0
       }
       #expect(Set(try running.alarms().map(\.description)) == wanted)
-      let expected: StatusCode = wanted.contains { $0.contains("CORRUPT") } ? .dataLoss : wanted.isEmpty ? .ok : .resourceExhausted
+      let expected: StatusCode =
+        wanted.contains { $0.contains("CORRUPT") } ? .dataLoss : wanted.isEmpty ? .ok : .resourceExhausted
       #expect(try running.tryPut([1], [1]).status == expected)
       for _ in 0..<20 {
         let alarm = member(running, Int32.random(in: 1...2, using: &generator))

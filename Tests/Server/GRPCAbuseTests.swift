@@ -70,7 +70,8 @@ import Testing
     for _ in 0..<300 {
       let id = try client.open(GRPCPath.watch, SeenWatch(key: [0], end: [0], start: 0).request, isEnd: false)
       _ = try client.messages(id, 1)
-      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)))
+      try client.send(
+        HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: id, payload: bigEndian(HTTP2Error.cancel.rawValue)))
     }
     #expect(try client.call(GRPCPath.put, putBody("k", [1])).status == .ok)
     #expect(try client.messages(other, 2).count == 2 && client.goAway == nil)

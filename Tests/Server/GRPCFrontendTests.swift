@@ -72,7 +72,10 @@ import Testing
         GRPCPath.put, [UInt8](repeating: 1, count: 3 << 20), .resourceExhausted,
         "grpc: received message larger than max (3145728 vs. 2097152)"
       ),
-      (GRPCPath.range, [0x0a, 0x7f], .invalidArgument, "needletail: malformed RangeRequest: message ends inside a field"),
+      (
+        GRPCPath.range, [0x0a, 0x7f], .invalidArgument,
+        "needletail: malformed RangeRequest: message ends inside a field"
+      ),
       ("/etcdserverpb.KV/Nope", [], .unimplemented, "unknown method Nope for service etcdserverpb.KV"),
       ("/nope.Nope/Nope", [], .unimplemented, "unknown service nope.Nope"),
       ("/nope", [], .unimplemented, "malformed method name: \"/nope\""),
@@ -88,7 +91,9 @@ import Testing
     try client.socket.send(client.data(id, [0, 0, 0, 0, 9, 1], isEnd: true))
     #expect(try client.response(id).text == "unexpected EOF")
     #expect(try client.response(client.open(GRPCPath.range, [1], packed: true)).status == .internal)
-    #expect(try client.response(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status == .unimplemented)
+    #expect(
+      try client.response(client.open(GRPCPath.range, [1], [("grpc-encoding", "br")], packed: true)).status
+        == .unimplemented)
     #expect(try client.response(client.open(GRPCPath.range, [1], [("grpc-timeout", "5x")])).status == .internal)
     // Not gRPC.
     let plain = HTTP2Frame(
@@ -236,7 +241,9 @@ import Testing
     for timeout in ["300m", "5S"] where response.messages.isEmpty {
       response = try client.response(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
     }
-    #expect(response.status == .deadlineExceeded && response.text == "context deadline exceeded" && response.messages.count == 1)
+    #expect(
+      response.status == .deadlineExceeded && response.text == "context deadline exceeded"
+        && response.messages.count == 1)
     #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == .deadlineExceeded)
     for timeout in ["9S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {
       #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
@@ -294,7 +301,9 @@ import Testing
     #expect(try client.response(puts[0]).status == .ok)
     let stopping = Thread { server.stop() }
     stopping.start()
-    #expect(try client.response(watch).status == .unavailable && client.responses[watch]?.text == "etcdserver: server stopped")
+    #expect(
+      try client.response(watch).status == .unavailable && client.responses[watch]?.text == "etcdserver: server stopped"
+    )
     try client.drain()
     try idle.drain()
     #expect(client.goAway?.code == HTTP2Error.none && idle.goAway?.code == HTTP2Error.none)

@@ -156,7 +156,8 @@ import Testing
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let large = try client.call(GRPCPath.put, [UInt8](repeating: 1, count: 1_001))
-    #expect(large.status == .resourceExhausted && large.text == "grpc: received message larger than max (1001 vs. 1000)")
+    #expect(
+      large.status == .resourceExhausted && large.text == "grpc: received message larger than max (1001 vs. 1000)")
     #expect(try client.call(GRPCPath.put, putBody("k", [UInt8](repeating: 1, count: 900))).status == .ok)
   }
 
@@ -211,7 +212,8 @@ import Testing
     for _ in 0..<20 { try client.send(ping) }
     while client.pongs < 20, try client.step() != nil {}
     #expect(client.pongs == 20 && client.goAway == nil)
-    try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: watch, payload: bigEndian(HTTP2Error.cancel.rawValue)))
+    try client.send(
+      HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: watch, payload: bigEndian(HTTP2Error.cancel.rawValue)))
     for _ in 0..<20 { try? client.send(ping) }
     try client.drain()
     #expect(client.goAway?.text == "too_many_pings")

@@ -146,7 +146,9 @@ final class GRPCSocket {
       goAway = (HTTP2Error(wire: code), String(decoding: frame.payload[8...], as: UTF8.self))
     default: break
     }
-    if frame.kind <= HTTP2Frame.Kind.headers, frame.flags & 1 == 1 { responses[id, default: GRPCResponse()].isEnded = true }
+    if frame.kind <= HTTP2Frame.Kind.headers, frame.flags & 1 == 1 {
+      responses[id, default: GRPCResponse()].isEnded = true
+    }
   }
 
   func open(window: UInt32, _ id: UInt32) throws {

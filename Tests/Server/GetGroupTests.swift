@@ -100,7 +100,9 @@ import Testing
       let requests = gets(&generator, odd: round % 4 == 0)
       let body = requests.flatMap { field(2, field(1, $0)) }
       let (quick, general) = (try client.call(GRPCPath.txn, body), try client.call(GRPCPath.txn, body + unknown))
-      #expect(quick.status == (requests.count > 40 ? StatusCode.invalidArgument : StatusCode.ok) && quick.messages == general.messages)
+      #expect(
+        quick.status == (requests.count > 40 ? StatusCode.invalidArgument : StatusCode.ok)
+          && quick.messages == general.messages)
     }
   }
 
@@ -119,6 +121,8 @@ import Testing
     try client.socket.send(calls.indices.flatMap { client.request(UInt32(2 * $0 + 1), calls[$0].0, calls[$0].1) })
     for (i, call) in calls.enumerated() where call.2 { #expect(try client.response(UInt32(2 * i + 1)).status == .ok) }
     cluster.servers[0].stop(within_ms: 1_000)
-    for (i, call) in calls.enumerated() where !call.2 { #expect(try client.response(UInt32(2 * i + 1)).status == .unavailable) }
+    for (i, call) in calls.enumerated() where !call.2 {
+      #expect(try client.response(UInt32(2 * i + 1)).status == .unavailable)
+    }
   }
 }

@@ -85,7 +85,8 @@ import Testing
       let long = try client.open(path, body)
       #expect(try client.call(GRPCPath.range, rangeBody("k")).status == .ok)
       #expect(client.responses[long]?.isEnded != true)
-      try client.send(HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: long, payload: bigEndian(HTTP2Error.cancel.rawValue)))
+      try client.send(
+        HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: long, payload: bigEndian(HTTP2Error.cancel.rawValue)))
       #expect(wasCancelled(server, rpc))
     }
     #expect(server.hasReaders(0))

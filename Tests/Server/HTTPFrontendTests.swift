@@ -56,7 +56,8 @@ import Testing
     ]
     for (odd, clean) in paths {
       let response = try ask(server, "GET \(odd) HTTP/1.1\r\nHost: x\r\n\r\n")
-      #expect(statusLine(response).contains("301") && response.contains("\r\nLocation: \(clean)\r\n"), "\(odd): \(response)")
+      #expect(
+        statusLine(response).contains("301") && response.contains("\r\nLocation: \(clean)\r\n"), "\(odd): \(response)")
     }
     for path in ["/", "/version/", "/a.b/..c"] {
       #expect(statusLine(try ask(server, "GET \(path) HTTP/1.1\r\nHost: x\r\n\r\n")).contains("404"))

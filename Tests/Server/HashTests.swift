@@ -47,11 +47,13 @@ extension RunningNode {
     #expect(try running.hash(100).hash != newest.hash)
     #expect(
       try running.hashKV(204)
-        == NodeResponse(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
+        == NodeResponse(
+          status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision is a future revision".utf8)))
     _ = try running.compact(150)
     #expect(
       try running.hashKV(149)
-        == NodeResponse(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8)))
+        == NodeResponse(status: .outOfRange, body: Bytes("etcdserver: mvcc: required revision has been compacted".utf8))
+    )
     #expect(try running.hash(150).compactRevision == 150)
     let rejection = #expect(throws: StatusError.self) {
       try RunningNode.call([0xff]) { (body) throws(StatusError) in

@@ -34,7 +34,8 @@ import Testing
       _ = try socket.frame()
       // Responses may arrive in any order, because the put waits for the disk.
       let responses = [try socket.frame(), try socket.frame()].sorted { $0.header.stream < $1.header.stream }
-      #expect(responses.map(\.header.stream) == [1, 2] && responses.allSatisfy { $0.header.code == .ok }, "cut at \(cut)")
+      #expect(
+        responses.map(\.header.stream) == [1, 2] && responses.allSatisfy { $0.header.code == .ok }, "cut at \(cut)")
       try socket.send(frame(.range, rangeBody("key"), stream: 3))
       let (header, body) = try socket.frame()
       #expect(header.code == .ok && header.stream == 3)

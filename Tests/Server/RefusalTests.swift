@@ -91,7 +91,8 @@ import Testing
       #expect(try client.call(GRPCPath.put, []).status == .invalidArgument)
       try rejecting(beyond: 1 << 20) {
         let rejected = try client.call(GRPCPath.range, rangeAll())
-        #expect(rejected.status == .resourceExhausted && rejected.text == Self.rejection.message && rejected.messages.isEmpty)
+        #expect(
+          rejected.status == .resourceExhausted && rejected.text == Self.rejection.message && rejected.messages.isEmpty)
         if window > 1 { #expect(try client.call(GRPCPath.range, rangeBody("a")).messages.count == 1) }
       }
       let id = try client.open(GRPCPath.range, rangeAll())

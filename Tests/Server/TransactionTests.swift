@@ -87,8 +87,11 @@ extension RunningNode {
     }
     let many = (0..<5).map { put("k\($0)", "") }
     try expect(TxnRequest(then: many), .invalidArgument, "etcdserver: too many operations in txn request")
-    try expect(TxnRequest(then: [put("a", "1"), put("a", "2")]), .invalidArgument, "etcdserver: duplicate key given in txn request")
-    try expect(TxnRequest(if: [Compare(.key([]), .equal, .version(0))]), .invalidArgument, "etcdserver: key is not provided")
+    try expect(
+      TxnRequest(then: [put("a", "1"), put("a", "2")]), .invalidArgument,
+      "etcdserver: duplicate key given in txn request")
+    try expect(
+      TxnRequest(if: [Compare(.key([]), .equal, .version(0))]), .invalidArgument, "etcdserver: key is not provided")
     var range = RangeRequest(.key([97]))
     range.revision = 9
     try expect(
@@ -151,7 +154,9 @@ extension RunningNode {
     guard case .range(let last) = decoded.responses[2] else { throw RecoveryError.badEntry(index: 0, why: "no range") }
     #expect(last.count == 100 && last.kvs.count == 100)
     let rejection = StatusError(MVCCError.scanLimitExceeded(limit: 500))
-    #expect(try running.txn(reading(6).encoded()).response == NodeResponse(status: .resourceExhausted, body: Bytes(rejection.message.utf8)))
+    #expect(
+      try running.txn(reading(6).encoded()).response
+        == NodeResponse(status: .resourceExhausted, body: Bytes(rejection.message.utf8)))
   }
 
   /// The stack depth stays bounded, however deeply a request nests.

@@ -101,7 +101,8 @@ func rejection(_ error: StatusError) -> NodeResponse {
     #expect(try caller.names(.userGet, AuthNameRequest("anna").encoded()) == ["readers", "root", "writers"])
     #expect(try caller.ask(.roleDelete, AuthNameRequest("readers")).status == .ok)
     #expect(try caller.names(.userGet, AuthNameRequest("anna").encoded()) == ["root", "writers"])
-    #expect(try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "readers")) == rejection(.roleNotGranted))
+    #expect(
+      try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "readers")) == rejection(.roleNotGranted))
     #expect(try caller.ask(.userRevokeRole, UserRoleRequest(user: "anna", role: "writers")).status == .ok)
     #expect(try caller.addUser(String(repeating: "n", count: 256), nil).status == .invalidArgument)
   }

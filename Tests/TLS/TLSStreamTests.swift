@@ -125,7 +125,8 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       // The certificate is trusted directly, although it is not a CA.
       ("alice", "alice.pem", nil),
     ] as [(String?, String, String?)])
-  func theServerAcceptsOnlyValidTrustedClientCertificates(_ name: String?, _ trusted: String, _ rejection: String?) throws
+  func theServerAcceptsOnlyValidTrustedClientCertificates(_ name: String?, _ trusted: String, _ rejection: String?)
+    throws
   {
     let server = try makeServer {
       $0.trusted = try file(trusted)
@@ -136,7 +137,8 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
       pair.run()
       #expect(pair.server.isOpen == (rejection == nil), "\(version): \(pair.server.failure?.description ?? "let in")")
       guard let rejection else { continue }
-      #expect(pair.server.failure?.description.contains(rejection) == true, "\(String(describing: pair.server.failure))")
+      #expect(
+        pair.server.failure?.description.contains(rejection) == true, "\(String(describing: pair.server.failure))")
       #expect(pair.client.failure?.description.hasPrefix("remote error: tls: ") == true)
     }
   }
@@ -246,7 +248,8 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(
       rejection { $0.key = TLSFile(flag: "--key-file", path: "/nonexistent") }
         == "--key-file /nonexistent: No such file or directory")
-    #expect(rejection { $0.key = try file("alice.key") }?.hasSuffix("tls: private key does not match public key") == true)
+    #expect(
+      rejection { $0.key = try file("alice.key") }?.hasSuffix("tls: private key does not match public key") == true)
     #expect(rejection { $0.certificate = try file("server.key") }?.contains("no PEM certificate") == true)
     #expect(
       rejection { $0.certificate = try written("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") }?

@@ -131,7 +131,9 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   /// The other tests compare statuses by name.
   @Test func statusCodesHaveGRPCsNumbers() {
     let numbers: [StatusCode: UInt32] = [
-      .ok: 0, .cancelled: 1, .unknown: 2, .invalidArgument: 3, .deadlineExceeded: 4, .notFound: 5, .alreadyExists: 6, .permissionDenied: 7, .resourceExhausted: 8, .failedPrecondition: 9, .aborted: 10, .outOfRange: 11, .unimplemented: 12, .internal: 13, .unavailable: 14, .dataLoss: 15, .unauthenticated: 16,
+      .ok: 0, .cancelled: 1, .unknown: 2, .invalidArgument: 3, .deadlineExceeded: 4, .notFound: 5, .alreadyExists: 6,
+      .permissionDenied: 7, .resourceExhausted: 8, .failedPrecondition: 9, .aborted: 10, .outOfRange: 11,
+      .unimplemented: 12, .internal: 13, .unavailable: 14, .dataLoss: 15, .unauthenticated: 16,
     ]
     for code in StatusCode.allCases { #expect(numbers[code] == code.rawValue, "\(code)") }
   }
@@ -139,7 +141,8 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
   /// RFC 9113, section 7. The other tests compare these codes by name.
   @Test func http2ErrorCodesHaveTheNumbersOfRFC9113() {
     let numbers: [(HTTP2Error, UInt32)] = [
-      (HTTP2Error.none, 0), (.protocolError, 1), (.internalError, 2), (.flowControlError, 3), (.streamClosed, 5), (.frameSizeError, 6), (.refusedStream, 7), (.cancel, 8), (.compressionError, 9), (.enhanceYourCalm, 11),
+      (HTTP2Error.none, 0), (.protocolError, 1), (.internalError, 2), (.flowControlError, 3), (.streamClosed, 5),
+      (.frameSizeError, 6), (.refusedStream, 7), (.cancel, 8), (.compressionError, 9), (.enhanceYourCalm, 11),
     ]
     for (code, number) in numbers { #expect(code.rawValue == number, "\(code)") }
   }

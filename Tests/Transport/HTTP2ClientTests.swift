@@ -109,7 +109,9 @@ private final class NghttpClient {
 
   private static func serve(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard stream.pointee.flags.contains(.clientEnded), !stream.pointee.flags.contains(.ending) else { return }
-    guard stream.pointee.route.number != 0 else { return session.end(stream, StatusCode.unimplemented.rawValue, "no \(session.path(stream)) \u{e9}%") }
+    guard stream.pointee.route.number != 0 else {
+      return session.end(stream, StatusCode.unimplemented.rawValue, "no \(session.path(stream)) \u{e9}%")
+    }
     while case .message(let body, _) = session.message(stream) {
       let bytes = response(body.prefix(3).reduce(0) { $0 << 8 | Int($1) })
       let isLast = !stream.pointee.route.isStream
@@ -154,7 +156,9 @@ private final class NghttpClient {
     try #require(client.goAway == nil && !rig.isOver)
     for (stream, call) in expected {
       let seen = try #require(client.exchanges[stream])
-      #expect(seen.end == HTTP2Error.none.rawValue && seen.fields[":status"] == "200" && seen.fields["content-type"] == "application/grpc")
+      #expect(
+        seen.end == HTTP2Error.none.rawValue && seen.fields[":status"] == "200"
+          && seen.fields["content-type"] == "application/grpc")
       if call.path.hasPrefix("/nowhere") {
         #expect(seen.fields["grpc-status"] == "12" && seen.fields["grpc-message"] == "no \(call.path) %C3%A9%25")
       } else {

@@ -144,7 +144,9 @@ private struct Script {
       next += 2
       let all = block()
       let end: UInt8 = random.chance(40) ? 1 : 0
-      guard random.chance(20) else { return [HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 4 | end, stream: next - 2, payload: all)] }
+      guard random.chance(20) else {
+        return [HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: 4 | end, stream: next - 2, payload: all)]
+      }
       let cut = random.below(all.count)
       return [
         HTTP2Frame(kind: HTTP2Frame.Kind.headers, flags: end, stream: next - 2, payload: Array(all[..<cut])),
@@ -158,12 +160,15 @@ private struct Script {
           kind: HTTP2Frame.Kind.data, flags: (random.chance(30) ? 1 : 0) | (isPadded ? 8 : 0), stream: stream(),
           payload: (isPadded ? [2] : []) + bytes + (isPadded ? [0, 0] : []))
       ]
-    case 8: return [HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: stream(), payload: bigEndian(HTTP2Error.cancel.rawValue))]
-    case 9: return [HTTP2Frame(kind: HTTP2Frame.Kind.settings, payload: [0, 4] + bigEndian(UInt32(random.below(100_000))))]
+    case 8:
+      return [HTTP2Frame(kind: HTTP2Frame.Kind.reset, stream: stream(), payload: bigEndian(HTTP2Error.cancel.rawValue))]
+    case 9:
+      return [HTTP2Frame(kind: HTTP2Frame.Kind.settings, payload: [0, 4] + bigEndian(UInt32(random.below(100_000))))]
     case 10:
       return [
         HTTP2Frame(
-          kind: HTTP2Frame.Kind.window, stream: random.chance(50) ? 0 : stream(), payload: bigEndian(UInt32(random.below(1_000) + 1)))
+          kind: HTTP2Frame.Kind.window, stream: random.chance(50) ? 0 : stream(),
+          payload: bigEndian(UInt32(random.below(1_000) + 1)))
       ]
     default:
       return [

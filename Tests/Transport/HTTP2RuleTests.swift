@@ -73,7 +73,9 @@ private func setting(_ number: UInt8, _ value: UInt32) -> HTTP2Frame {
 }
 
 private func window(_ stream: UInt32, _ size: UInt32) -> HTTP2Frame { frame(Kind.window, 0, stream, bigEndian(size)) }
-private func reset(_ stream: UInt32) -> HTTP2Frame { frame(Kind.reset, 0, stream, bigEndian(HTTP2Error.cancel.rawValue)) }
+private func reset(_ stream: UInt32) -> HTTP2Frame {
+  frame(Kind.reset, 0, stream, bigEndian(HTTP2Error.cancel.rawValue))
+}
 
 /// A stream that lasts, open on the client's side or not.
 private func lasting(_ stream: UInt32, isEnd: Bool = false) -> HTTP2Frame {
@@ -88,16 +90,23 @@ private let windowMax = UInt32(Int32.max)
 private let connectionRules: [Rule] = [
   Rule("4.1", "frames of unknown type", .fine, frame(0x16, 0, 0, [1, 2, 3]), frame(0x17, 255, 7, [])),
   Rule("4.1", "undefined flags", .fine, frame(Kind.ping, 0x16, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("4.1", "reserved bit set in the stream identifier", .fine, frame(Kind.ping, 0, 1 << 31, [0, 0, 0, 0, 0, 0, 0, 0])),
-  Rule("4.2", "DATA at the maximum frame size", .fine, lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_384))),
-  Rule("4.2", "DATA over the maximum frame size", .ended(.frameSizeError), lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_385))),
-  Rule("4.2", "HEADERS over the maximum frame size", .ended(.frameSizeError), headers(1, 4, [UInt8](repeating: 0x82, count: 16_385))),
   Rule(
-    "4.3", "invalid HPACK in a field block", .ended(.compressionError), headers(1, 4, [0xff, 0xff, 0xff, 0xff, 0xff, 0xff])),
+    "4.1", "reserved bit set in the stream identifier", .fine, frame(Kind.ping, 0, 1 << 31, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule("4.2", "DATA at the maximum frame size", .fine, lasting(1), data(1, 0, [UInt8](repeating: 0, count: 16_384))),
+  Rule(
+    "4.2", "DATA over the maximum frame size", .ended(.frameSizeError), lasting(1),
+    data(1, 0, [UInt8](repeating: 0, count: 16_385))),
+  Rule(
+    "4.2", "HEADERS over the maximum frame size", .ended(.frameSizeError),
+    headers(1, 4, [UInt8](repeating: 0x82, count: 16_385))),
+  Rule(
+    "4.3", "invalid HPACK in a field block", .ended(.compressionError),
+    headers(1, 4, [0xff, 0xff, 0xff, 0xff, 0xff, 0xff])),
   Rule("4.3", "HPACK index out of range", .ended(.compressionError), headers(1, 4, [0xbf])),
   Rule("4.3", "truncated field block", .ended(.compressionError), headers(1, 4, [0x40, 5, 97])),
   Rule(
-    "4.3", "invalid field block on a half-closed stream", .ended(.compressionError), lasting(1, isEnd: true), headers(1, 4, [0xbf])
+    "4.3", "invalid field block on a half-closed stream", .ended(.compressionError), lasting(1, isEnd: true),
+    headers(1, 4, [0xbf])
   ),
   Rule(
     "4.3", "PRIORITY inside a field block", .ended(.protocolError), headers(1, 0),
@@ -115,11 +124,13 @@ private let connectionRules: [Rule] = [
   Rule("6.5.2", "MAX_FRAME_SIZE below 2^14", .ended(.protocolError), setting(5, 16_383)),
   Rule("6.5.2", "MAX_FRAME_SIZE above 2^24-1", .ended(.protocolError), setting(5, 1 << 24)),
   Rule(
-    "6.6", "PUSH_PROMISE from a client", .ended(.protocolError), lasting(1), frame(Kind.pushPromise, 4, 1, bigEndian(2) + block())),
+    "6.6", "PUSH_PROMISE from a client", .ended(.protocolError), lasting(1),
+    frame(Kind.pushPromise, 4, 1, bigEndian(2) + block())),
   Rule("6.7", "unsolicited PING ACK", .fine, frame(Kind.ping, 1, 0, [0, 0, 0, 0, 0, 0, 0, 0])),
   Rule("6.7", "PING on a nonzero stream", .ended(.protocolError), frame(Kind.ping, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
   Rule("6.7", "PING of 6 bytes", .ended(.frameSizeError), frame(Kind.ping, 0, 0, [0, 0, 0, 0, 0, 0])),
-  Rule("6.8", "GOAWAY on a nonzero stream", .ended(.protocolError), frame(Kind.goAway, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
+  Rule(
+    "6.8", "GOAWAY on a nonzero stream", .ended(.protocolError), frame(Kind.goAway, 0, 1, [0, 0, 0, 0, 0, 0, 0, 0])),
   Rule("6.8", "truncated GOAWAY", .ended(.frameSizeError), frame(Kind.goAway, 0, 0, [0, 0, 0, 0])),
   Rule("7", "unknown error code", .fine, lasting(1), frame(Kind.reset, 0, 1, bigEndian(255))),
   Rule("RFC 9218, 2.1", "NO_RFC7540_PRIORITIES of 2", .ended(.protocolError), setting(9, 2)),
@@ -131,7 +142,9 @@ private let streamRules: [Rule] = [
   Rule("5.1", "WINDOW_UPDATE on an idle stream", .ended(.protocolError), window(1, 100)),
   Rule("5.1", "CONTINUATION on an idle stream", .ended(.protocolError), frame(Kind.continuation, 4, 1, block())),
   Rule("5.1", "DATA on a half-closed (remote) stream", .reset(1, .streamClosed), lasting(1, isEnd: true), data(1)),
-  Rule("5.1", "HEADERS on a half-closed (remote) stream", .reset(1, .streamClosed), lasting(1, isEnd: true), headers(1, 5)),
+  Rule(
+    "5.1", "HEADERS on a half-closed (remote) stream", .reset(1, .streamClosed), lasting(1, isEnd: true),
+    headers(1, 5)),
   Rule("5.1", "WINDOW_UPDATE on a half-closed (remote) stream", .fine, lasting(1, isEnd: true), window(1, 100)),
   Rule(
     "5.1", "CONTINUATION on a half-closed (remote) stream", .ended(.protocolError), lasting(1, isEnd: true),
@@ -141,23 +154,29 @@ private let streamRules: [Rule] = [
   Rule("5.1", "RST_STREAM on a closed stream", .responded(1), headers(1), data(1), reset(1)),
   Rule("5.1", "WINDOW_UPDATE on a closed stream", .responded(1), headers(1), data(1), window(1, 1)),
   Rule(
-    "5.1", "PRIORITY on a closed stream", .responded(1), headers(1), data(1), frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
+    "5.1", "PRIORITY on a closed stream", .responded(1), headers(1), data(1),
+    frame(Kind.priority, 0, 1, [0, 0, 0, 0, 1])),
   // Frames that were in flight when the server reset the stream.
   Rule(
-    "5.1", "DATA after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), data(1), data(1, 0)),
-  Rule("5.1", "HEADERS after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), headers(1, 5)),
+    "5.1", "DATA after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), data(1),
+    data(1, 0)),
+  Rule(
+    "5.1", "HEADERS after the server's RST_STREAM", .reset(1, .protocolError), lasting(1), window(1, 0), headers(1, 5)),
   Rule("5.1.1", "even stream identifier", .ended(.protocolError), headers(2)),
   Rule("5.1.1", "decreasing stream identifier", .ended(.protocolError), headers(5), headers(3)),
   Rule("5.1.1", "reused stream identifier", .ended(.protocolError), headers(5), data(5), headers(5)),
   Rule("5.1.1", "skipped stream identifiers", .responded(99), headers(5), headers(99), data(99)),
   Rule(
-    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded before the SETTINGS ACK", .reset(7, .refusedStream), lasting(1), lasting(3), lasting(5), lasting(7)
+    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded before the SETTINGS ACK", .reset(7, .refusedStream), lasting(1),
+    lasting(3), lasting(5), lasting(7)
   ),
   Rule(
-    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded after the SETTINGS ACK", .ended(.protocolError), frame(Kind.settings, 1), lasting(1), lasting(3),
+    "5.1.2", "MAX_CONCURRENT_STREAMS exceeded after the SETTINGS ACK", .ended(.protocolError), frame(Kind.settings, 1),
+    lasting(1), lasting(3),
     lasting(5), lasting(7)),
   Rule(
-    "5.1.2", "a reset stream does not count toward the limit", .responded(7), lasting(1), lasting(3), lasting(5), reset(3), headers(7),
+    "5.1.2", "a reset stream does not count toward the limit", .responded(7), lasting(1), lasting(3), lasting(5),
+    reset(3), headers(7),
     data(7)),
   Rule("6.1", "DATA on stream 0", .ended(.protocolError), data(0)),
   Rule("6.1", "DATA with padding", .responded(1), headers(1), data(1, 9, [3] + message + [0, 0, 0])),
@@ -180,7 +199,8 @@ private let streamRules: [Rule] = [
   Rule("6.9", "zero window increment on the connection", .ended(.protocolError), window(0, 0)),
   Rule("6.9", "zero window increment on a stream", .reset(1, .protocolError), lasting(1), window(1, 0)),
   Rule("6.9", "WINDOW_UPDATE of 3 bytes", .ended(.frameSizeError), frame(Kind.window, 0, 0, [0, 0, 1])),
-  Rule("6.9.1", "connection window above 2^31-1", .ended(.flowControlError), window(0, windowMax), window(0, windowMax)),
+  Rule(
+    "6.9.1", "connection window above 2^31-1", .ended(.flowControlError), window(0, windowMax), window(0, windowMax)),
   Rule(
     "6.9.1", "stream window above 2^31-1", .reset(1, .flowControlError), lasting(1), window(1, windowMax),
     window(1, windowMax)),
@@ -211,16 +231,19 @@ private let requestRules: [Rule] = [
     "8.1", "pseudo-header field in trailers", .reset(1, .protocolError), headers(1), data(1, 0),
     headers(1, 5, literal(":path", "/"))),
   Rule(
-    "8.1.1", "content shorter than content-length", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "7"))),
+    "8.1.1", "content shorter than content-length", .reset(1, .protocolError),
+    headers(1, 4, block(and: ("content-length", "7"))),
     data(1)),
   Rule(
-    "8.1.1", "content longer than content-length", .reset(1, .protocolError), headers(1, 4, block(and: ("content-length", "5"))),
+    "8.1.1", "content longer than content-length", .reset(1, .protocolError),
+    headers(1, 4, block(and: ("content-length", "5"))),
     data(1)),
   Rule(
     "8.1.1", "content that matches content-length", .responded(1), headers(1, 4, block(and: ("content-length", "6"))),
     data(1, 0, Array(message[..<2])), data(1, 1, Array(message[2...]))),
   Rule(
-    "8.1.1", "nonzero content-length without content", .reset(1, .protocolError), headers(1, 5, block(and: ("content-length", "1")))),
+    "8.1.1", "nonzero content-length without content", .reset(1, .protocolError),
+    headers(1, 5, block(and: ("content-length", "1")))),
   Rule(
     "8.1.1", "conflicting content-length fields", .reset(1, .protocolError),
     headers(1, 4, block(and: ("content-length", "6"), ("content-length", "7")))),
@@ -232,17 +255,22 @@ private let requestRules: [Rule] = [
   Rule("8.2.1", "space in a field name", .reset(1, .protocolError), headers(1, 4, block(and: ("x test", "ok")))),
   Rule(
     "8.2.1", "CRLF in a field value", .reset(1, .protocolError), headers(1, 4, block(and: ("x", "a\r\nb: c")))),
-  Rule("8.2.2", "Connection header field", .reset(1, .protocolError), headers(1, 4, block(and: ("connection", "keep-alive")))),
   Rule(
-    "8.2.2", "Transfer-Encoding header field", .reset(1, .protocolError), headers(1, 4, block(and: ("transfer-encoding", "chunked")))
+    "8.2.2", "Connection header field", .reset(1, .protocolError),
+    headers(1, 4, block(and: ("connection", "keep-alive")))),
+  Rule(
+    "8.2.2", "Transfer-Encoding header field", .reset(1, .protocolError),
+    headers(1, 4, block(and: ("transfer-encoding", "chunked")))
   ),
   Rule(
     "8.2.2", "TE with a value other than trailers", .reset(1, .protocolError),
     headers(1, 4, block(and: ("te", "trailers, deflate")))),
   Rule("8.2.2", "TE with the value trailers", .responded(1), headers(1, 4, block(and: ("te", "trailers"))), data(1)),
-  Rule("8.3", "unknown pseudo-header field", .reset(1, .protocolError), headers(1, 4, literal(":test", "ok") + block())),
   Rule(
-    "8.3", "response pseudo-header field in a request", .reset(1, .protocolError), headers(1, 4, literal(":status", "200") + block())),
+    "8.3", "unknown pseudo-header field", .reset(1, .protocolError), headers(1, 4, literal(":test", "ok") + block())),
+  Rule(
+    "8.3", "response pseudo-header field in a request", .reset(1, .protocolError),
+    headers(1, 4, literal(":status", "200") + block())),
   Rule(
     "8.3", "pseudo-header field after a regular field", .reset(1, .protocolError),
     headers(1, 4, block(without: ":method", and: (":method", "POST")))),

@@ -326,7 +326,8 @@ struct SecureReactorTests {
       #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
       // New handshakes evicted some of the pending ones.
       let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
-      #expect(server.rejections.filter { reasons.contains($0) }.count == half.count && Set(server.rejections).count == 2)
+      #expect(
+        server.rejections.filter { reasons.contains($0) }.count == half.count && Set(server.rejections).count == 2)
       let next = try meter.step { try SecureSocket(server) }
       try next.send(request("E", "y"))
       #expect(try next.receive(exactly: 6) == request("E", "y"))

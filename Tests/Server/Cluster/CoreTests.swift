@@ -106,13 +106,16 @@ import Testing
     _ = forwarding.dispatch(now_ns: 1, &effects) { _, _ in PeerRoute(connection: ConnectionID(9), version: .histories) }
     effects = Effects()
     forwarding.receive(
-      PeerResponse(number: 1, status: StatusCode.ok.rawValue, body: response.encoded()), on: ConnectionID(9), before, &effects)
+      PeerResponse(number: 1, status: StatusCode.ok.rawValue, body: response.encoded()), on: ConnectionID(9), before,
+      &effects)
     // The change is committed, regardless of the next leader.
     forwarding.follow(leader: 4, &effects)
     forwarding.confirmChanges(in: before, &effects)
     #expect(effects.list.isEmpty)
     forwarding.confirmChanges(in: after, &effects)
-    let successes = effects.list.count { if case .respond(_, status: StatusCode.ok.rawValue, _) = $0 { true } else { false } }
+    let successes = effects.list.count {
+      if case .respond(_, status: StatusCode.ok.rawValue, _) = $0 { true } else { false }
+    }
     #expect(successes == 1 && forwarding.isIdle)
   }
 
