@@ -29,7 +29,7 @@ extension MessageTable {{
 '''
 
 DESCRIPTORS = '''\
-/// What gRPC's reflection service tells of: a FileDescriptorSet, gzipped, in base64.
+/// The FileDescriptorSet of gRPC's reflection service, compressed with gzip and encoded in base64.
 package enum ServiceDescriptors {{
   package static var packed: StaticString {{
     """

@@ -9,19 +9,19 @@ import protos
 from swift import WIDTH, call, camel, doc, filled
 
 TEMPLATE = """\
-/// What a frame asks for or answers.
+/// The method of a request or response frame.
 package enum Method: UInt16, CaseIterable, Sendable {{
 {methods}
 }}
 
-/// Every call that the server has. Raw values are dense: they index the metrics.
+/// The server's RPCs. Raw values are consecutive, because they index the metrics.
 @usableFromInline
 package enum RPC: UInt8, CaseIterable, Sendable {{
 {cases}
 
   @inlinable package static var count: Int {{ {count} }}
 
-  /// Nil for a method that is no call.
+  /// Nil for a method that is not an RPC.
   @inlinable @inline(__always)
   package init?(method: UInt16) {{
     switch method {{
@@ -30,7 +30,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {{
     }}
   }}
 
-  /// Its method's number; 0, which no call has, where only gRPC has it.
+  /// The number of the native method, or 0 if only gRPC serves the RPC.
   @inlinable package var methodNumber: UInt16 {{
     switch self {{
 {numbers}
@@ -39,7 +39,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {{
   }}
 
 {properties}
-  /// Who may make the call while users are asked for.
+  /// Who may make the call while authentication is enabled.
   package var access: RPCAccess {{
     switch self {{
 {access}

@@ -1,6 +1,6 @@
 // Written by `make messages` from proto/: a change belongs there.
 
-/// What a frame asks for or answers.
+/// The method of a request or response frame.
 package enum Method: UInt16, CaseIterable, Sendable {
   case hello = 0
   case range = 1
@@ -57,7 +57,7 @@ package enum Method: UInt16, CaseIterable, Sendable {
   case roleRevokePermission = 80
 }
 
-/// Every call that the server has. Raw values are dense: they index the metrics.
+/// The server's RPCs. Raw values are consecutive, because they index the metrics.
 @usableFromInline
 package enum RPC: UInt8, CaseIterable, Sendable {
   case range
@@ -116,7 +116,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
 
   @inlinable package static var count: Int { 53 }
 
-  /// Nil for a method that is no call.
+  /// Nil for a method that is not an RPC.
   @inlinable @inline(__always)
   package init?(method: UInt16) {
     switch method {
@@ -174,7 +174,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// Its method's number; 0, which no call has, where only gRPC has it.
+  /// The number of the native method, or 0 if only gRPC serves the RPC.
   @inlinable package var methodNumber: UInt16 {
     switch self {
     case .range: 1
@@ -279,7 +279,7 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// Who may make the call while users are asked for.
+  /// Who may make the call while authentication is enabled.
   package var access: RPCAccess {
     switch self {
     case .authStatus, .authenticate, .health, .healthWatch, .reflect, .reflectAlpha: .nobody
