@@ -260,6 +260,8 @@ enum BuiltIn {
     configurations:
       etcd:                   {server: etcd, reads: serializable}
       valkey:                 {server: valkey}
+      needletail gRPC:        {server: needletail-grpc, replicas: 1, reads: serializable}
+      # The next two use the native protocol, which etcd's clients do not speak.
       needletail TCP:         {server: needletail, replicas: 1, reads: serializable}
       needletail Unix socket: {server: needletail, replicas: 1, reads: serializable, socket: unix}
       needletail local:       {server: needletail-local}  # reads a replica's store through the mapping

@@ -1,4 +1,5 @@
 // A standalone SVG for a README: bars for the report's main ranking, and for each load's rate and upstream CPU time.
+// The panels are stacked, so that the text stays readable on a phone.
 
 struct BarChartSVG {
   private static let panelsMax = 6
@@ -29,13 +30,13 @@ struct BarChartSVG {
 
   /// A character is about 7 pixels wide.
   private var labelWidth: Int { max(135, 20 + 7 * (rankings.flatMap(\.places).map(\.label.count).max() ?? 0)) }
-  private var panelWidth: Int { labelWidth + 335 }
+  private var panelWidth: Int { max(labelWidth + 335, 24 + 7 * analysis.heading.count) }
 
   var text: String {
     let height = (analysis.configurations.count + 2) * Self.rowHeight
-    let size = (min(2, rankings.count) * panelWidth, (rankings.count + 1) / 2 * height + Self.rowHeight)
+    let size = (panelWidth, rankings.count * height + Self.rowHeight)
     let panels = rankings.enumerated().map { i, ranking in
-      "<g transform=\"translate(\(i % 2 * panelWidth) \(i / 2 * height))\">\n\(panel(ranking))\n</g>"
+      "<g transform=\"translate(0 \(i * height))\">\n\(panel(ranking))\n</g>"
     }
     return """
       <svg xmlns="http://www.w3.org/2000/svg" role="img" width="\(size.0)" viewBox="0 0 \(size.0) \(size.1)">
