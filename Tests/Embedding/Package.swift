@@ -23,6 +23,7 @@ let package = Package(
     // Their main.swift is the code of a page: run.sh writes it.
     program("embedding-page", "NeedletailBackend", "NeedletailSnapshot"),
     program("client-page", "NeedletailClient"),
+    program("readme", "NeedletailBackend"),
   ],
   swiftLanguageModes: [.v6]
 )

@@ -2,13 +2,15 @@
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
 . "$checkout/Tests/Released/consumer/common.sh"
-pages=(embedding-page client-page)
+pages=(embedding-page client-page readme)
 
 # Copies the package to the directory $1; -L because some files are links. Preserved timestamps avoid a recompilation.
 lay_out() {
   cp -rL --preserve=timestamps "$here/Package.swift" "$here/Sources" "$1"
   page_program docs/develop/embedding.md > "$1/Sources/embedding-page/main.swift"
   page_program docs/develop/client.md > "$1/Sources/client-page/main.swift"
+  mkdir -p "$1/Sources/readme"
+  sed -n '/^```swift$/,/^```$/{/^```/!p}' "$checkout/README.md" > "$1/Sources/readme/main.swift"
 }
 
 page_program() {
@@ -18,9 +20,10 @@ page_program() {
 # Runs the pages' programs, which lie in the folder $1, beside the server $2.
 run_pages() {
   start_server "$2"
-  mkdir "$work/pages"
   for program in "${pages[@]}"; do
     echo "$program:"
-    (cd "$work/pages" && "$1/$program") || { tail -5 "$work/log"; exit 1; }
+    mkdir -p "$work/pages/$program"
+    (cd "$work/pages/$program" && "$1/$program" | tee output) || { tail -5 "$work/log"; exit 1; }
   done
+  grep -qx true "$work/pages/readme/output" || { echo "the README's example did not find its key"; exit 1; }
 }

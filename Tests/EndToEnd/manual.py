@@ -177,6 +177,10 @@ def run_page(report, binaries, folder, page):
     ports = {str(old): str(port + offset) for offset, old in enumerate(PORTS)}
     commands = re.sub(r"\b\d{4}\b", lambda found: ports.get(found[0], found[0]), commands)
     commands = commands.replace("/mnt/fast", os.path.join(place, "fast"))
+    if page == "README.md":
+        # Its benchmarks have their full size, unlike the manual's.
+        commands = commands.replace("needletail-bench server", "needletail-bench server --n 1k --seconds 0.2")
+        commands = commands.replace("needletail-bench engine", "needletail-bench engine --thin 100 --reps 1")
     variables = {name: value for name, value in environment().items() if not name.startswith("ETCDCTL_")} | {
         "PATH": binaries + os.pathsep + os.environ["PATH"],
         "MANUAL_ROOT": ROOT,

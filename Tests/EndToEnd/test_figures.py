@@ -6,6 +6,7 @@ import random
 import shutil
 import subprocess
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 from report import histogram, written
@@ -22,7 +23,7 @@ if sys.argv[1] == "--version":
 elif "--print" in sys.argv:
     print("configurations:\n  valkey: {server: valkey}")
 elif sys.argv[1] == "report":
-    pathlib.Path(sys.argv[-1]).write_text("<svg/>\n")
+    pathlib.Path(sys.argv[-1]).write_text("<html/>\n")
 elif "--dry-run" in sys.argv:
     print("configurations:", *(f"  {label}: {label}" for label in labels), sep="\n")
 else:
@@ -128,12 +129,40 @@ def test_changed_block_fails_the_check(checkout: Path) -> None:
     ("perf/results/puts.jsonl", '"commit":"0123', '"commit":"abcd', "different commits: 0123456789ab (gets, local, puts), abcd456789ab (puts)"),
     ("perf/results/local.jsonl", '"replica_commit":"0123', '"replica_commit":"abcd', "abcd456789ab (local)"),
     ("perf/results/puts.jsonl", '"replica_commit":"0123456789ab', '"replica_commit":"unknown', "an exact commit is required"),
-    ("docs/latency.svg", "SHA-256", "", "docs/latency.svg was not generated"),
+    ("README.md", "<!-- /figure -->", "<!-- /figure -->\n![](docs/latency.svg)", "the picture needs gets of needletail gRPC"),
 ])
 def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str) -> None:
     replace(checkout / path, old, new)
     done = figures(checkout, "--check")
     assert done.returncode == 1 and message in done.stderr, done.stderr
+
+
+def engine_rows(checkout: Path, name: str, speeds: dict[str, dict[str, int]]) -> None:
+    """Stores a result of the published commit. `speeds` is by shape and label."""
+    header = (ROOT / "perf/results/engine.jsonl").read_text().splitlines()[0]
+    rows = [{"label": label, "engine": label, "shape": shape, "test": "get", "n": 100, "rep": 1, "ops_per_s": speed}
+            for shape, own in speeds.items() for label, speed in own.items()]
+    shutil.copytree(ROOT / "perf/results", checkout / "perf/results", dirs_exist_ok=True)
+    shutil.copy(ROOT / "docs/latency.html", checkout / "docs")
+    (checkout / f"perf/results/{name}.jsonl").write_text("\n".join([header, *map(json.dumps, rows)]) + "\n")
+
+
+def test_headline_names_the_worst_shape_with_and_without_huge_pages(checkout: Path) -> None:
+    engine_rows(checkout, "shapes", {"a": {"lmdb": 10, "backend": 30, "small-pages": 9}, "b": {"lmdb": 20, "backend": 40, "small-pages": 30}})
+    replace(checkout / "README.md", "figure: puts", "figure: headline")
+    assert figures(checkout, "--render").returncode == 0
+    huge, small = (checkout / "README.md").read_text().split("Without huge pages")
+    assert "2.0× (`b`, the worst) to 3.0×" in huge and "0.9× (`a`, the worst) to 1.5×" in small
+
+
+def test_picture_follows_the_stored_results(checkout: Path) -> None:
+    engine_rows(checkout, "engine", {"a": {"rocksdb": 1, "lmdb": 2, "small-pages": 3, "backend": 4}})
+    (checkout / "README.md").write_text("![](docs/latency.svg)\n")
+    assert figures(checkout, "--render").returncode == 0
+    widths = [float(bar.get("width")) for bar in ElementTree.parse(checkout / "docs/latency.svg").findall("{*}g/{*}rect")]
+    assert len(widths) == 10 and [width / widths[6] for width in widths[6:]] == [1, 2, 3, 4]
+    replace(checkout / "docs/latency.svg", "LMDB", "other")
+    assert "docs/latency.svg (from perf/results)" in figures(checkout, "--check").stdout
 
 
 def test_caption_names_only_a_machine_that_differs_from_the_common_one(checkout: Path) -> None:

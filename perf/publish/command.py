@@ -6,8 +6,9 @@ import re
 import sys
 from pathlib import Path
 
-from .measure import check_reports, measure, newest_etcd, prepare, sources, write_reports
-from .results import ROOT, FigureError, Unpublishable, mixed_commits
+from .measure import check_report, measure, newest_etcd, prepare, sources, write_report
+from .picture import picture
+from .results import PICTURE, ROOT, FigureError, Unpublishable, mixed_commits
 from .tables import FIGURES
 
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
@@ -28,21 +29,30 @@ def render(check: bool) -> list[str]:
             rejected[error.name] = str(error)
             return found[0]
 
+    def update(path: Path, new: str) -> None:
+        name, old = str(path.relative_to(ROOT)), path.read_text(encoding="utf-8") if path.exists() else ""
+        if check:
+            difference.extend(difflib.unified_diff(old.splitlines(True), new.splitlines(True), name, f"{name} (from perf/results)"))
+        elif new != old:
+            path.write_text(new, encoding="utf-8")
+
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]:
         name, old = str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")
         new, count = BLOCK.subn(block, old)
         if count != len(re.findall(r"^<!-- figure", old, re.M)):
             raise FigureError(f"{name}: a figure block is malformed or lacks its <!-- /figure --> line")
-        if check:
-            difference += difflib.unified_diff(old.splitlines(True), new.splitlines(True), name, f"{name} (from perf/results)")
-        elif new != old:
-            page.write_text(new, encoding="utf-8")
+        update(page, new)
+        if f"]({PICTURE})" in new:
+            try:
+                update(ROOT / PICTURE, picture())
+            except Unpublishable as error:
+                rejected[error.name] = str(error)
     sys.stdout.writelines(difference)
     problems = [*rejected.values(), *mixed_commits()]
     if rejected:
         problems.append(f"these stored results cannot be published: run `make figures ONLY={','.join(sorted(rejected))}`")
     if difference:
-        problems.append("figure blocks differ from the stored results: run `perf/figures --render`")
+        problems.append("figures differ from the stored results: run `perf/figures --render`")
     return problems
 
 
@@ -50,7 +60,7 @@ def run() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Measurements: " + ", ".join(sources()))
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--check", action="store_true", help="measure nothing; fail unless the pages show publishable results of one commit")
-    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also the reports")
+    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also the HTML report")
     mode.add_argument("--only", metavar="NAMES", help="run only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
     parser.add_argument("--etcd", metavar="FILE", type=Path, help="compare with this etcd instead of the newest on PATH or in .venv-test")
@@ -58,7 +68,7 @@ def run() -> None:
     options = parser.parse_args()
     problems = []
     if options.render and options.programs:
-        write_reports(options.programs.resolve())
+        write_report(options.programs.resolve())
     elif not options.check and not options.render:
         names = options.only.split(",") if options.only else sources()
         etcd = options.etcd.absolute() if options.etcd else newest_etcd()
@@ -70,7 +80,7 @@ def run() -> None:
                 problems.append(f"not stored: {error}")
     if problems := problems + render(options.check):
         raise FigureError("\n".join(problems))
-    check_reports()
+    check_report()
 
 
 def main() -> None:

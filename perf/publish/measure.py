@@ -12,16 +12,17 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from .results import PICTURED, RESULTS, ROOT, FigureError, Row, is_disturbed, is_exact, read, stamp, validate
+from .results import PICTURE, PICTURED, RESULTS, ROOT, FigureError, Row, is_disturbed, is_exact, read, stamp, validate
 
 PUBLISHED = ROOT / "perf/published"
-# Matrices that needletail-bench has built in.
+# Matrices that needletail-bench has built in, and the flags that give them realistic keys.
 BUILT_IN = [PICTURED, "replica"]
+BUILT_IN_FLAGS = ["--shape", "kubernetes"]
 # The only measurement that is no matrix.
 PYTHON = "python"
 PYTHON_COMMAND = ".venv-test/bin/python perf/python-reads --records 1000000 --gets 200000 --rounds 5"
-REPORTS = {"docs/latency.html": "--out", "docs/latency.svg": "--svg"}
-GENERATED = ["perf/results", "README.md", "docs/performance.md", *REPORTS]
+REPORT = "docs/latency.html"
+GENERATED = ["perf/results", "README.md", "docs/performance.md", PICTURE, REPORT]
 # Git's pathspec for everything else.
 SOURCES = [".", *(f":!{path}" for path in GENERATED)]
 
@@ -67,7 +68,8 @@ def uses_etcd(name: str, programs: Path) -> bool:
 
 
 def matrix(name: str, programs: Path, etcd: Path | None) -> list[str | Path]:
-    command: list[str | Path] = [programs / "needletail-bench", "matrix", name if name in BUILT_IN else f"perf/published/{name}.yaml"]
+    command: list[str | Path] = [programs / "needletail-bench", "matrix"]
+    command += [name, *BUILT_IN_FLAGS] if name in BUILT_IN else [f"perf/published/{name}.yaml"]
     return [*command, "--etcd", etcd] if etcd and uses_etcd(name, programs) else command
 
 
@@ -200,17 +202,15 @@ def measure(name: str, programs: Path, etcd: Path | None, again: bool) -> None:
             run_matrix(name, programs, etcd, out)
     shutil.copyfile(out, RESULTS / out.name)
     if name == PICTURED:
-        write_reports(programs)
+        write_report(programs)
 
 
-def write_reports(programs: Path) -> None:
-    for path, flag in REPORTS.items():
-        run(programs / "needletail-bench", "report", f"perf/results/{PICTURED}.jsonl", flag, path, capture=True)
-        with (ROOT / path).open("a", encoding="utf-8") as report:
-            report.write(stamp(PICTURED))
+def write_report(programs: Path) -> None:
+    run(programs / "needletail-bench", "report", f"perf/results/{PICTURED}.jsonl", "--out", REPORT, capture=True)
+    with (ROOT / REPORT).open("a", encoding="utf-8") as report:
+        report.write(stamp(PICTURED))
 
 
-def check_reports() -> None:
-    for path in REPORTS:
-        if not (ROOT / path).read_text(encoding="utf-8").endswith(stamp(PICTURED)):
-            raise FigureError(f"{path} was not generated from the stored result: run `perf/figures --render --programs DIR`")
+def check_report() -> None:
+    if not (ROOT / REPORT).read_text(encoding="utf-8").endswith(stamp(PICTURED)):
+        raise FigureError(f"{REPORT} was not generated from the stored result: run `perf/figures --render --programs DIR`")

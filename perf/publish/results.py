@@ -15,7 +15,8 @@ RESULTS = ROOT / "perf/results"
 MAX_FOREIGN_CPU = 0.1
 PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "valkey": "Valkey", "py-lmdb": "py-lmdb"}
 Row = dict[str, Any]
-# The measurement that the picture in README.md and the HTML report show.
+PICTURE = "docs/latency.svg"
+# The measurement of the HTML report, and of the picture's first panel.
 PICTURED = "local"
 
 
@@ -152,7 +153,7 @@ def origin(header: Row) -> str:
 
 
 def has_common_origin(header: Row) -> bool:
-    """Whether the picture's caption and the figure `machine` already state this commit and machine."""
+    """Whether the figure `machine` already states this commit and machine."""
     try:
         common = load(PICTURED)[0]["header"]
     except Unpublishable:
@@ -167,10 +168,12 @@ def conditions(rows: list[Row]) -> str:
 
 def sentences(rows: list[Row]) -> str:
     header = rows[0]["header"]
-    facts = [origin(header)] if rows[0]["file"] == PICTURED or not has_common_origin(header) else []
+    facts = [] if has_common_origin(header) else [origin(header)]
     if versions := distinct(f"{title} {row['version']}" for name, title in PEERS.items() for row in rows
                             if row["version"] and (row.get("server") or row["engine"]).startswith(name)):
         facts.append(", ".join(versions) + ".")
+    if len(shapes := distinct(row.get("shape", "") for row in rows)) == 1 and shapes != ["pods"]:
+        facts.append(f"Shape `{shapes[0]}`.")
     if python := header.get("python"):
         facts.append(f"CPython {python}.")
     if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put")) == 1:

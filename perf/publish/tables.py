@@ -178,8 +178,27 @@ def replica() -> str:
         line(title, group) for title, group in grouped(rows, lambda row: f"{row['reads']} {load_title(row)}").items()))
 
 
-def picture() -> str:
-    return f"![Latency of a get in etcd, Valkey and Needletail](docs/latency.svg)\n\n{conditions(load(PICTURED))}"
+def shape_ratios(label: str, test: str) -> dict[str, float]:
+    """The speed relative to LMDB's, by shape."""
+    groups = grouped(where(load("shapes"), test=test), lambda row: str(row["shape"]))
+    return {shape: speed(where(group, label=label)) / speed(where(group, label="lmdb")) for shape, group in groups.items()}
+
+
+def shapes() -> str:
+    rows = load("shapes")
+    columns = {test: [shape_ratios(label, test) for label in ("backend", "small-pages")] for test in ("get", "seek", "scan100", "load", "queue")}
+    return table(rows, [f"{rows[0]['n']:,} records, Needletail ÷ LMDB", *columns], (
+        [f"`{shape}`", *(f"{digits(huge[shape])}× ({digits(small[shape])}×)" for huge, small in columns.values())] for shape in columns["get"][0]))
+
+
+def headline() -> str:
+    def span(label: str) -> str:
+        ratios = shape_ratios(label, "get")
+        worst = min(ratios, key=lambda shape: ratios[shape])
+        return f"{ratios[worst]:.1f}× (`{worst}`, the worst) to {max(ratios.values()):.1f}×"
+
+    return (f"On {len(shape_ratios('backend', 'get'))} shapes of keys, embedded gets have {span('backend')} LMDB's throughput.\n"
+            f"Without huge pages, as on Debian 12's kernel, they have {span('small-pages')}.")
 
 
 def thresholds() -> str:
@@ -190,7 +209,7 @@ def thresholds() -> str:
 
 
 FIGURES: dict[str, Callable[[], str]] = {
-    "latency": picture, "machine": lambda: origin(load(PICTURED)[0]["header"]),
+    "headline": headline, "shapes": shapes, "machine": lambda: origin(load(PICTURED)[0]["header"]),
     **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     **{name: partial(engines, name) for name in ("engine", "engine-writes")},

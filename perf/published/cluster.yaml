@@ -1,6 +1,6 @@
 name: cluster
 question: How does a cluster compare with etcd's?
-records: {n: 20k}
+records: {n: 20k, shape: kubernetes}
 configurations:
   needletail-grpc: {server: needletail-grpc, members: 3}
   etcd:            {server: etcd, members: 3}

@@ -1,6 +1,6 @@
 name: engine
 question: How fast does the engine read, compared with LMDB and RocksDB?
-records: {n: 1M, shape: pods}
+records: {n: 1M, shape: kubernetes}
 configurations:
   lmdb:    {engine: lmdb}
   backend: {engine: backend}

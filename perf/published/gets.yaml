@@ -1,6 +1,6 @@
 name: gets
 question: What does a get cost, and how much memory does a server need?
-records: {n: 300k}
+records: {n: 300k, shape: kubernetes}
 configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}

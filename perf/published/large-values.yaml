@@ -1,6 +1,6 @@
 name: large-values
 question: What does a get of a large value cost?
-records: {n: 500, value-size: 64KiB}
+records: {n: 500, shape: kubernetes, value-size: 64KiB}
 configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}

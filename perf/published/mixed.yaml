@@ -1,7 +1,7 @@
 name: mixed
 question: What happens to reads, writes and the disk under a steady load?
 ask: {latency: p99}
-records: {n: 100k}
+records: {n: 100k, shape: kubernetes}
 configurations:
   needletail-grpc: {server: needletail-grpc}
   etcd:            {server: etcd}
