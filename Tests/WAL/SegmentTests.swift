@@ -203,7 +203,7 @@ import Testing
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     try write(wal, 1...2)
     wal.close()
-    #expect(throws: WALError.replayRefused("Refusal()")) {
+    #expect(throws: WALError.replayRefused("Rejection()")) {
       try WAL.open(device: device, options: smallOptions()) { _ in throw Rejection() }
     }
   }
