@@ -4,8 +4,9 @@ records: {n: 300k, shape: kubernetes}
 configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}
-  etcd:            {server: etcd}
   valkey:          {server: valkey}
+  # Last, because the other servers finish their background work during its long load.
+  etcd:            {server: etcd}
 test: get
 loads:
   - {loop: closed, connections: 8, depth: 1}
