@@ -6,7 +6,7 @@ from typing import NamedTuple
 from .results import PICTURED, Row, Unpublishable, load, percentile, where
 from .tables import latency, rate, speed
 
-WIDTH, LINE, BAR_LEFT, BAR_WIDTH = 400, 19, 196, 132
+WIDTH, LINE, BAR_LEFT, BAR_WIDTH = 400, 19, 214, 124
 STYLE = """text { font: 13px system-ui, sans-serif; fill: #14110c } .title { font-weight: 600 } .label { text-anchor: end }
 .note { font-size: 12px; fill: #50565e } .other { fill: #8a8f98 } .ours { fill: #2450c8 } .page { fill: #fff }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #aab2bc } .ours { fill: #5585fa } .page { fill: #0d1117 } }"""

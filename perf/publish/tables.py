@@ -197,7 +197,7 @@ def headline() -> str:
         worst = min(ratios, key=lambda shape: ratios[shape])
         return f"{ratios[worst]:.1f}× (`{worst}`, the worst) to {max(ratios.values()):.1f}×"
 
-    return (f"On {len(shape_ratios('backend', 'get'))} shapes of keys, embedded gets have {span('backend')} LMDB's throughput.\n"
+    return (f"On {len(shape_ratios('backend', 'get'))} shapes of keys, warm embedded gets have {span('backend')} LMDB's throughput.\n"
             f"Without huge pages, as on Debian 12's kernel, they have {span('small-pages')}.")
 
 
@@ -209,7 +209,7 @@ def thresholds() -> str:
 
 
 FIGURES: dict[str, Callable[[], str]] = {
-    "headline": headline, "shapes": shapes, "machine": lambda: origin(load(PICTURED)[0]["header"]),
+    "latency": lambda: conditions(load(PICTURED)), "headline": headline, "shapes": shapes, "machine": lambda: origin(load(PICTURED)[0]["header"]),
     **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     **{name: partial(engines, name) for name in ("engine", "engine-writes")},
