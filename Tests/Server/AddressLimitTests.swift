@@ -24,7 +24,7 @@ extension PasswordQueue<Int> {
 }
 
 @Suite struct PasswordQueueTests {
-  @Test func addressesAreServedRoundRobinAndAFullQueueDropsFromTheLongest() {
+  @Test func loginsAreServedRoundRobinByAddressAndOverflowDropsFromTheBusiestAddress() {
     var queue = PasswordQueue<Int>()
     #expect(queue.add(all: 0..<257, from: 1) == [256])
     #expect(queue.add(all: 900..<902, from: 2) == [255, 254])
@@ -63,7 +63,7 @@ extension PasswordQueue<Int> {
 }
 
 @Suite struct WrongTokenTests {
-  @Test func invalidTokensAreLimitedPerAddress() {
+  @Test func invalidTokensAreRateLimitedPerAddress() {
     var tokens = InvalidTokenLimiter()
     func lookedAt(_ source: UInt64, at now_ns: UInt64 = 0) -> Int {
       var count = 0

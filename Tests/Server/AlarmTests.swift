@@ -82,7 +82,7 @@ extension RunningNode {
   }
 
   /// Log entries of the first release may raise an alarm for any ID. Such an alarm takes effect and can be disarmed.
-  @Test func aLoggedAlarmOfANonMemberCanBeDisarmed() throws {
+  @Test func anAlarmForANonMemberInTheRaftLogTakesEffectAndCanBeDisarmed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
@@ -133,7 +133,7 @@ extension RunningNode {
   }
 
   /// Follows etcd's recovery procedure: exceed the quota, free space by deleting and compacting, then disarm the alarm.
-  @Test func exceedingTheQuotaRaisesNoSpaceUntilItIsDisarmed() throws {
+  @Test func exceedingTheQuotaRaisesANoSpaceAlarmThatLastsUntilDisarmed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 4 << 20 }
     var count = 0
@@ -169,7 +169,7 @@ extension RunningNode {
 
   /// The same procedure with the alarm disarmed first. Neither the deletion, which needs some space itself, nor a put
   /// during the removal raises the alarm again.
-  @Test func noSpaceMayBeDisarmedBeforeDeletingAndCompacting() throws {
+  @Test func aDisarmedNoSpaceAlarmStaysOffWhileDeletionAndCompactionFreeSpace() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.quota.configuredBytes = 4 << 20
@@ -218,7 +218,7 @@ extension RunningNode {
     running.node.stop()
   }
 
-  @Test func theQuotaDefaultsToTwoGiBAndANegativeValueDisablesIt() {
+  @Test func theQuotaDefaultsToTwoGiBAndIsDisabledByANegativeValue() {
     var options = QuotaOptions()
     #expect(options.bytes == 2 << 30)
     options.configuredBytes = -1
@@ -226,7 +226,7 @@ extension RunningNode {
   }
 
   /// A write in flight counts until its commit reports the real cost, or until the write is dropped.
-  @Test func quotaClaimsCountUntilSettledOrReleased() {
+  @Test func aWriteInFlightCountsAgainstTheQuotaUntilCommittedOrDropped() {
     var options = QuotaOptions()
     options.configuredBytes = 1000
     let quota = Quota(options, used: 900)

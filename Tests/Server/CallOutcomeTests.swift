@@ -10,14 +10,14 @@ struct CallOutcomeTests {
       code, now_ns: 5 + after_ms * 1_000_000)
   }
 
-  @Test func aCancellationNearTheDeadlineIsATimeout() {
+  @Test func aCallCancelledNearItsDeadlineIsCountedAsDeadlineExceeded() {
     #expect(counted(.cancelled, after_ms: 1_950, timeout_ms: 2_000) == .deadlineExceeded)
     #expect(counted(.cancelled, after_ms: 1_800, timeout_ms: 2_000) == .cancelled)
     #expect(counted(.cancelled, after_ms: 10, timeout_ms: 50) == .cancelled)
     #expect(counted(.cancelled, after_ms: 60_000, timeout_ms: 0) == .cancelled)
   }
 
-  @Test func otherErrorsKeepTheirCodeUntilTheDeadline() {
+  @Test func anUnavailableCallIsCountedAsDeadlineExceededOnlyFromItsDeadlineOn() {
     #expect(counted(.unavailable, after_ms: 1_999, timeout_ms: 2_000) == .unavailable)
     #expect(counted(.unavailable, after_ms: 2_000, timeout_ms: 2_000) == .deadlineExceeded)
   }

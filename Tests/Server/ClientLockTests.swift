@@ -30,7 +30,7 @@ import Testing
     return task!
   }
 
-  @Test func withLockExcludesTasksAndSessions() async throws {
+  @Test func withLockGivesMutualExclusionAcrossTasksAndSessions() async throws {
     try await withSessions { client, first, second in
       try await withThrowingTaskGroup(of: Void.self) { group in
         for i in 0..<24 {
@@ -48,7 +48,7 @@ import Testing
     }
   }
 
-  @Test func lockWaitersRunInOrderAndCancelledOnesDoNot() async throws {
+  @Test func lockWaitersRunInOrderAndCancelledOnesNeverRun() async throws {
     try await withSessions { client, session, _ in
       var tasks: [Task<Void, any Error>] = []
       try await Lock.withLock("n", session) { lock in
@@ -88,7 +88,9 @@ import Testing
     }
   }
 
-  @Test(arguments: ["revoke", "delete", "disconnect"]) func losingALockCancelsItsBodyAndThrows(cause: String)
+  @Test(arguments: ["revoke", "delete", "disconnect"]) func losingTheLockCancelsTheWithLockClosureAndThrows(
+    cause: String
+  )
     async throws
   {
     try await withSessions { client, session, _ in
@@ -106,7 +108,7 @@ import Testing
     }
   }
 
-  @Test func cancelOnLossReturnsOnlyIfTheLockWasHeldThroughout() async throws {
+  @Test func withLockAndCancelOnLossSucceedsOnlyIfTheLockWasHeldThroughout() async throws {
     try await withSessions { client, session, _ in
       let value = try await Lock.withLock("n", session, cancelOnLoss: true) { _ -> Int? in nil }
       #expect(value == nil)
@@ -120,7 +122,7 @@ import Testing
     }
   }
 
-  @Test func convenienceMethodsAcceptBinaryKeys() async throws {
+  @Test func clientPutGetAndDeleteAcceptBinaryKeys() async throws {
     try await withSessions { client, _, _ in
       try await client.put([0xff, 0], [0xfe])
       #expect(try await client.get([0xff, 0])?.value == [0xfe])
@@ -159,7 +161,7 @@ import Testing
     }
   }
 
-  @Test func withLockReplacesAnOrphanedKey() async throws {
+  @Test func withLockReplacesALeftoverLockKeyOfItsOwnSession() async throws {
     try await withSessions { client, session, _ in
       let orphaned = try await client.put("n/" + String(session.lease, radix: 16), "")
       let revision = try await Lock.withLock("n", session) { $0.revision }
@@ -180,7 +182,7 @@ import Testing
     }
   }
 
-  @Test func onlyTheLastCancelledWaiterDeletesTheKey() async throws {
+  @Test func aSharedElectionKeyIsDeletedOnlyWhenItsLastCampaignIsCancelled() async throws {
     try await withSessions { client, session, other in
       let holder = try await Lock.acquire("n", other)
       var waiters: [Task<Election, any Error>] = []

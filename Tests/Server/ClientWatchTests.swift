@@ -20,7 +20,7 @@ import Testing
     return events
   }
 
-  @Test func aWatchDeliversEventsInOrderAndEndsWithItsLoop() async throws {
+  @Test func aWatchDeliversEventsInOrderAndIsCancelledWhenIterationStops() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     for i in 2...5 { try await client.put("k", "\(i)") }
@@ -37,7 +37,7 @@ import Testing
     server.stop()
   }
 
-  @Test func aWatchReportsCompactionAnEmptyRangeOrAClosedClient() async throws {
+  @Test func aWatchThrowsForACompactedRevisionAnEmptyRangeOrAClosedClient() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     for i in 2...9 { try await client.put("k", "\(i)") }
@@ -249,7 +249,7 @@ import Testing
   }
 
   /// Concurrent transfers between accounts preserve the total.
-  @Test func transactionsAreSerializable() async throws {
+  @Test func concurrentClientTransactionsLoseNoUpdates() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     for i in 0..<4 { try await client.put("account\(i)", "100") }

@@ -69,7 +69,7 @@ private final class Replay {
 
   /// The deleted key-value pairs exceed the response limit. Version 1 deleted them without returning them. Since
   /// version 2 the request is rejected.
-  @Test func entriesAreAppliedByTheRulesThatTheyWereWrittenUnder() throws {
+  @Test func aLogEntryIsAppliedWithTheSemanticsOfItsOwnCommandVersion() throws {
     for (rules, revision, keys) in [(UInt8(1), UInt64(12), UInt64(0)), (2, 11, 10)] {
       let replay = try Replay(responseLimit: 5_000)
       for i in 0..<10 { try replay.apply(rules, .put, CommandTests.put([UInt8(i)], Bytes(repeating: 7, count: 1_000))) }
@@ -82,7 +82,7 @@ private final class Replay {
   }
 
   /// The same limit inside a transaction. A rejection also discards the transaction's other changes.
-  @Test func aTransactionWithOversizedPrevKVsIsRejectedSinceVersionTwo() throws {
+  @Test func aTransactionWithOversizedPrevKVsIsRejectedSinceCommandVersionTwo() throws {
     let request = TxnRequest(then: [.put(PutRequest(key: [99], value: [1])), .deleteRange(CommandTests.deletion)])
     for (rules, keys) in [(UInt8(1), UInt64(0)), (2, 10)] {
       let replay = try Replay(responseLimit: 5_000)
@@ -108,7 +108,7 @@ private final class Replay {
   }
 
   /// Responses are held until their commit is published, so a commit accepts no more commands once they are large.
-  @Test func aCommitEndsWhenItsResponsesExceedTheByteLimit() throws {
+  @Test func anApplyBatchTakesNoMoreEntriesOnceItsResponsesExceedTheByteLimit() throws {
     let replay = try Replay()
     try replay.apply(3, .put, CommandTests.put([1], Bytes(repeating: 7, count: 1_000)))
     let request = TxnRequest(then: [.put(PutRequest(key: [2], value: [1])), .range(RangeRequest(.key([1])))]).encoded()
@@ -134,7 +134,7 @@ private final class Replay {
   }
 
   /// An empty entry only occupies an index in the log.
-  @Test func emptyEntriesAreApplied() throws {
+  @Test func emptyRaftEntriesAdvanceTheAppliedIndexButNotTheRevision() throws {
     let replay = try Replay()
     try replay.apply([[], [2, CommandTag.put.rawValue] + CommandTests.put([1]), []])
     #expect(try replay.look().revision == 2)
@@ -142,7 +142,7 @@ private final class Replay {
   }
 
   /// A replayed entry has no client, so its reads are skipped. Here they would reach an undecodable record.
-  @Test func replaySkipsTheReadsOfATransaction() throws {
+  @Test func logReplaySkipsTheReadsOfATransaction() throws {
     let replay = try Replay()
     for key in UInt8(1)...3 { try replay.apply(2, .put, CommandTests.put([key])) }
     try replay.database.write { batch in
@@ -157,7 +157,7 @@ private final class Replay {
 
   /// Changes, removes or adds bytes in commands of each version. The result is a response, a rejection or a typed
   /// error.
-  @Test(arguments: seeds(2)) func corruptCommandsNeverTrap(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func applyingACorruptLogEntryNeverCrashes(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let checkpoints = LeaseCheckpointRequest([
       LeaseCheckpoint(id: 5, remainingTTL: 3), LeaseCheckpoint(id: 6, remainingTTL: .max),

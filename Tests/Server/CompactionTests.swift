@@ -38,7 +38,7 @@ extension RunningNode {
 }
 
 @Suite struct CompactionTests {
-  @Test func compactionRemovesInTheBackgroundAndAPhysicalOneWaitsForIt() throws {
+  @Test func compactionRemovesRevisionsInTheBackgroundUnlessRequestedAsPhysical() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     for i in 0..<3000 { _ = try running.propose(put: [UInt8(i % 7)], [UInt8(truncatingIfNeeded: i)]) }
@@ -82,7 +82,7 @@ extension RunningNode {
     running.node.stop()
   }
 
-  @Test func revisionModeCompactsAutomatically() throws {
+  @Test func autoCompactionByRevisionRetainsTheConfiguredNumberOfRevisions() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.autoCompaction.mode = .revision(10)
@@ -129,7 +129,7 @@ extension RunningNode {
 
   /// Includes periods that the sampling interval does not divide, and a thread that wakes late.
   @Test(arguments: [1, 15, 6_000, 3_600_000, 3_900_000, 86_400_001] as [UInt64], [0, 7] as [UInt64])
-  func periodicScheduleKeepsTheWholePeriod(period_ms: UInt64, delay_ms: UInt64) throws {
+  func periodicCompactionRetainsAFullPeriodOfRevisions(period_ms: UInt64, delay_ms: UInt64) throws {
     var options = AutoCompactionOptions()
     options.mode = .periodic(period_ms)
     var schedule = CompactionSchedule(options, now_ms: 0)

@@ -53,7 +53,9 @@ import Testing
   }
 
   /// Once memory is free again, the paused requests are read and served.
-  @Test(arguments: NativeFrontendTests.kinds) func requestsPausedByTheMemoryBudgetResume(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func requestsPausedByTheMemoryBudgetResumeOnceMemoryIsFreed(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.mebibyte)
     defer { server.stop() }
     let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
@@ -109,7 +111,7 @@ import Testing
     #expect(try socket.frame().body.count > 200_000)
   }
 
-  @Test func unreadWatchesShareABudget() throws {
+  @Test func unreadWatchesStayWithinOneMemoryBudgetAndDoNotStarveOtherWatches() throws {
     let all = 1 << 20
     let server = try RunningServer(.auto, reactors: 1) {
       $0.watch.allStreamsBytes = all

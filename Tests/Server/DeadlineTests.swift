@@ -110,7 +110,7 @@ import Testing
   }
 
   /// Clients may choose deadlines so that one expires at every moment. A full scan must not follow each expiry.
-  @Test func deadlineScansAreRateLimited() {
+  @Test func scansForExpiredCallsAreRateLimited() {
     var deadlines = CallDeadlines()
     let count = 100_000
     for i in 0..<count {

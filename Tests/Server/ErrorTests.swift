@@ -205,7 +205,9 @@ private enum Text {
     }
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func everyErrorHasItsCodeAndText(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func eachInvalidRequestGetsItsExpectedStatusCodeAndMessage(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let connection = try Connection(server)
@@ -230,7 +232,7 @@ private enum Text {
     #expect(try response.body.withUnsafeBytes { try RangeResponse($0) }.header.revision == 10)
   }
 
-  @Test func tooManyPendingBytesAndOversizedResponsesAreRejected() throws {
+  @Test func requestsOverThePendingProposalOrResponseSizeLimitAreRejected() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.pendingBytesLimit = 100_000
       $0.responseLimit = 200_000

@@ -159,7 +159,7 @@ import Testing
   }
 
   /// Incomplete requests beyond a connection's memory limit are rejected.
-  @Test func unfinishedRequestsAreBounded() throws {
+  @Test func incompleteRequestsBeyondAConnectionsMemoryLimitAreRejected() throws {
     let server = try RunningServer(.auto, heldBytesMax: 16 << 20)
     defer { server.stop() }
     let client = try GRPCSocket(server)

@@ -58,7 +58,7 @@ import Testing
     }
   }
 
-  @Test func errorsHaveGRPCsCodesAndEtcdsTexts() throws {
+  @Test func invalidCallsGetGRPCStatusCodesAndEtcdsErrorMessages() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -146,7 +146,7 @@ import Testing
   }
 
   /// Covers single frames, windows that close within a response, and chunked responses.
-  @Test(arguments: kinds) func responsesOfAnySizeArriveCompleteThroughAnyWindow(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func responsesOfAnySizeArriveCompleteWithAnyFlowControlWindow(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     let writer = try GRPCSocket(server)
@@ -177,7 +177,7 @@ import Testing
   }
 
   /// A client that reads nothing uses bounded memory and blocks no other client. It receives everything once it reads.
-  @Test(arguments: kinds) func aClientWithAZeroWindowDoesNotBlockOthers(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aClientWithAZeroFlowControlWindowDoesNotBlockOthers(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let slow = try GRPCSocket(server, window: 0)
@@ -231,7 +231,7 @@ import Testing
     #expect(response.status == StatusCode.ok && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
   }
 
-  @Test func deadlinesEndCallsAndStreams() throws {
+  @Test func anExpiredGRPCTimeoutEndsCallsAndStreamsWithDeadlineExceeded() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -289,7 +289,7 @@ import Testing
   }
 
   /// A stop sends GOAWAY, finishes the calls, and ends streams with an error that makes clients reconnect elsewhere.
-  @Test(arguments: kinds) func aStopSendsGoAwayAndEndsWatchesAsUnavailable(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func shutdownSendsGoAwayAndEndsWatchesAsUnavailable(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let client = try GRPCSocket(server)
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request

@@ -20,7 +20,7 @@ import Testing
     #expect(response.status == .ok)
   }
 
-  @Test(arguments: kinds) func aHealthWatchReportsAlarmsAndTheStop(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aHealthWatchReportsNotServingDuringAlarmsAndAtShutdown(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let client = try GRPCSocket(server)
     // The client receives updates whether or not it has half-closed the stream.
@@ -127,7 +127,7 @@ import Testing
   }
 
   /// The responses buffered for a client that does not read are bounded. It receives all of them once it reads.
-  @Test(arguments: kinds) func unreadReflectionResponsesAreBounded(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func unreadReflectionResponsesUseBoundedMemory(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server, window: 0)
@@ -162,7 +162,7 @@ import Testing
   }
 
   /// The server pings an idle client, and disconnects it unless it responds.
-  @Test(arguments: kinds) func idleClientsArePingedAndDisconnectedWithoutAnAck(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func anIdleClientIsPingedAndDisconnectedUnlessItAnswers(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       var limits = HTTP2Limits()
       limits.keepAlive_ms = 100

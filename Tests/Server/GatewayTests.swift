@@ -53,7 +53,9 @@ extension PlainSocket {
 }
 
 @Suite(.serialized) struct GatewayTests {
-  @Test(arguments: reactorKinds) func pipelinedCallsGetTheSameResponsesHoweverTheyAreSplit(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func pipelinedCallsGetTheSameResponsesHoweverTheirBytesAreSplit(_ kind: ReactorKind)
+    throws
+  {
     let server = try RunningServer(kind)
     defer { server.stop() }
     #expect(codes(try ask(server, post("kv/put", #"{"key":"YQ==","value":"MQ=="}"#))) == ["200"])
@@ -79,7 +81,7 @@ extension PlainSocket {
 
   /// Each line is one of etcd's messages. A pipelined request is served after the snapshot, and an abandoned download
   /// leaks nothing.
-  @Test(arguments: reactorKinds) func aSnapshotIsStreamed(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func aSnapshotStreamedAsJSONReassemblesIntoAValidFile(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     var random = SeededGenerator(1)
@@ -153,7 +155,7 @@ extension PlainSocket {
     #expect(try socket.text(upTo: "}").contains("200 OK"))
   }
 
-  @Test func requestBodiesAreBounded() throws {
+  @Test func anOversizedBodyIsRejectedAndStalledBodiesBlockNoOtherClient() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     // An endless chunked body is rejected as soon as it exceeds the size limit.
@@ -178,7 +180,7 @@ extension PlainSocket {
     #expect(codes(try socket.text()) == ["408"])
   }
 
-  @Test(arguments: reactorKinds) func watchesStreamAndEndWithTheirClients(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func anHTTPWatchStreamsEventsUntilItsClientDisconnects(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let watch = try PlainSocket(server.port)

@@ -50,14 +50,15 @@ import Testing
     }
   }
 
-  @Test(arguments: seeds(2)) func batchedGetsOfOneConnectionMatchSingleGets(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func batchedGetsOfOneConnectionReturnTheSameResponsesAsSingleGets(seed: UInt64) throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     try compareStreams(server, seed: seed)
   }
 
   /// A DeleteRange of one key has the bytes of a get, and is looked up like one.
-  @Test(arguments: NativeFrontendTests.kinds, seeds(1)) func batchedGetsOfManyConnectionsMatchSingleGets(
+  @Test(arguments: NativeFrontendTests.kinds, seeds(1))
+  func batchedGetsOfManyConnectionsReturnTheSameResponsesAsSingleGets(
     _ kind: ReactorKind, seed: UInt64
   ) throws {
     var generator = SeededGenerator(seed)
@@ -81,12 +82,14 @@ import Testing
     }
   }
 
-  @Test(arguments: seeds(1)) func batchedGetsOnAFollowerMatchSingleGets(seed: UInt64) throws {
+  @Test(arguments: seeds(1)) func batchedGetsOnAFollowerReturnTheSameResponsesAsSingleGets(seed: UInt64) throws {
     let cluster = try RunningCluster { $0.consensus.election_ms = 1_000 }
     try withExtendedLifetime(cluster) { try compareStreams(cluster.servers[cluster.followers()[0]], seed: seed) }
   }
 
-  @Test(arguments: seeds(2), [30_000, 4 << 20]) func transactionsOfGetsMatchTheGeneralPath(seed: UInt64, atOnce: Int)
+  @Test(arguments: seeds(2), [30_000, 4 << 20]) func getOnlyTransactionsGetTheSameResponsesOnTheFastAndGeneralPaths(
+    seed: UInt64, atOnce: Int
+  )
     throws
   {
     var generator = SeededGenerator(seed)

@@ -23,7 +23,9 @@ import Testing
     response.range(of: "\r\n\r\n").map { String(response[$0.upperBound...]) } ?? ""
   }
 
-  @Test(arguments: reactorKinds) func endpointsAreServedAndInvalidRequestsRejected(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func healthVersionAndMetricsAreServedAndInvalidHTTPRequestsRejected(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let health = try ask(server, "GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -124,7 +126,7 @@ import Testing
   }
 
   @Test(arguments: [BucketBounds.none, .handling, .diskSync, .apply])
-  func latencyBucketsCountExactly(bounds: BucketBounds) {
+  func eachLatencyHistogramBucketCountsExactlyTheSamplesUpToItsBound(bounds: BucketBounds) {
     let histogram = LatencyHistogram(bounds)
     defer { histogram.free() }
     let limits = LatencySum(histogram).buckets(exponents: 0..<64).map(\.bound_ns)

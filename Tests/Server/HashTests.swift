@@ -97,7 +97,7 @@ extension RunningNode {
     }
   }
 
-  @Test func aRestoredSnapshotHasTheSameHashes() throws {
+  @Test func aStoreRestoredFromASnapshotHasTheSameKVHashesAsItsSource() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))

@@ -65,7 +65,7 @@ import Testing
     }
   }
 
-  @Test func theFirstReleasesIdentityIsUpgraded() throws {
+  @Test func anIdentityFileOfTheFirstReleaseIsUpgradedAndKeepsItsIDs() throws {
     let directory = try TemporaryDirectory()
     try prepare(directory.path)
     let running = try RunningNode(directory.path)
@@ -84,7 +84,7 @@ import Testing
 
   /// Covers a directory that release 0.1.0 restored and this release starts first. A start that fails before it creates
   /// the WAL can be repeated.
-  @Test func aRestoredDirectoryCreatesItsWALOnlyOnce() throws {
+  @Test func aRestoredDataDirectoryMayLackAWALOnlyUntilItsFirstSuccessfulStart() throws {
     let directory = try TemporaryDirectory()
     let source = directory.path + "/source"
     let running = try RunningNode(source)

@@ -60,7 +60,7 @@ import Testing
   }
 
   /// Inserts and removes overlapping intervals, bounded and unbounded, and compares each lookup with a linear search.
-  @Test func intervalLookupsMatchALinearSearch() {
+  @Test func theIntervalTreeFindsTheSameIntervalsAsALinearSearch() {
     var generator = SeededGenerator(7)
     func name() -> String { String((0..<2).map { _ in "abcdefgh".randomElement(using: &generator) ?? "a" }) }
     var tree = IntervalTree()

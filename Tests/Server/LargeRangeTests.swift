@@ -94,8 +94,9 @@ import Testing
     return socket
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func chunkedAndInlineResponsesHaveTheSameBytes(_ kind: ReactorKind) throws
-  {
+  @Test(arguments: NativeFrontendTests.kinds) func aRangeResponseHasTheSameBytesWhetherSentInChunksOrWhole(
+    _ kind: ReactorKind
+  ) throws {
     let temporary = try TemporaryDirectory()
     let filled = temporary.path + "/filled"
     let first = try RunningServer(kind, directory: filled)
@@ -197,7 +198,9 @@ import Testing
   }
 
   /// Events that occur while the response is being sent follow it, and never interrupt it. The stream then continues.
-  @Test(arguments: NativeFrontendTests.kinds) func watchEventsFollowALargeResponseInFlight(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func watchEventsAreSentOnlyAfterALargeResponseInFlightCompletes(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = try fill(server)
@@ -230,7 +233,7 @@ import Testing
   }
 
   /// A stop lets a response in flight complete. A client that disconnects leaves no pinned reader.
-  @Test(arguments: NativeFrontendTests.kinds) func aLargeRangeCompletesDuringAStopAndReleasesItsReaderOnDisconnect(
+  @Test(arguments: NativeFrontendTests.kinds) func aLargeRangeCompletesDuringShutdownAndReleasesItsReaderOnDisconnect(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }

@@ -151,7 +151,7 @@ extension RunningNode {
 
   /// A restart restores a lease's full TTL, unless a checkpoint has recorded the remaining TTL. A renewal clears that
   /// record.
-  @Test func aLeaseResumesFromItsCheckpointAfterARestart() throws {
+  @Test func aLeaseResumesWithItsCheckpointedRemainingTTLAfterARestart() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = 1_200 }
     _ = try running.grant(1_000, id: 5)
@@ -253,7 +253,7 @@ extension RunningNode {
   }
 
   /// The table has several pages, and the revocations move leases between them.
-  @Test func aListingIsUnaffectedByLaterChanges() {
+  @Test func aLeaseListIsUnaffectedByLaterRevocationsAndRenewals() {
     var table = LeaseTable()
     for id in Int64(1)...1_024 { table.grant(id, ttl: 2_000 - id, now_ns: 0) }
     let before = table.expiries
@@ -271,7 +271,7 @@ extension RunningNode {
   }
 
   /// A deadline beyond the clock's range saturates.
-  @Test func theLeaseTableAcceptsExtremeTTLs() {
+  @Test func leaseDeadlinesSaturateInsteadOfOverflowingForExtremeTTLs() {
     var table = LeaseTable()
     for (id, ttl) in [
       (Int64.max, Int64.max), (Int64.min, 18_446_744_073), (-1, 9_000_000_000), (1, -5), (2, Int64.min),
@@ -287,7 +287,7 @@ extension RunningNode {
   }
 
   /// A client may send any number.
-  @Test func extremeLeaseIDsAndTTLsAreGrantedOrRejected() throws {
+  @Test func aLeaseGrantAcceptsExtremeIDsRaisesTinyTTLsAndRejectsHugeOnes() throws {
     let directory = try TemporaryDirectory()
     // Leases with the default minimum could expire before they are renewed.
     let running = try RunningNode(directory.path) { $0.consensus.leases.ttlMin = 50 }

@@ -5,7 +5,7 @@ import NeedletailServer
 import Testing
 
 @Suite struct LineLogTests {
-  @Test(arguments: LogFormat.allCases) func controlCharactersAreEscaped(_ format: LogFormat) throws {
+  @Test(arguments: LogFormat.allCases) func controlCharactersInLogFieldsAreEscaped(_ format: LogFormat) throws {
     var ends: [Int32] = [0, 0]
     try #require(pipe(&ends) == 0)
     defer { for end in ends { close(end) } }

@@ -7,7 +7,7 @@ import Testing
 @Suite struct MetricsTests {
   private func row(_ metric: Metric) -> String { "| `\(metric.name)` | \(metric.kind) | \(metric.help) |" }
 
-  @Test func theDocsHaveEachMetric() throws {
+  @Test func theMetricsReferenceListsExactlyTheDeclaredMetrics() throws {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path
     let text = try String(contentsOfFile: folder + "/../../docs/reference/metrics.md", encoding: .utf8)
     let rows = text.split(separator: "\n").filter { $0.hasPrefix("| `") }.map(String.init)

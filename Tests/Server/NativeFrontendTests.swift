@@ -64,7 +64,7 @@ import Testing
   }
 
   /// Gets that arrive together are looked up in a batch. Each must receive the same response as a single get.
-  @Test(arguments: seeds(4)) func pipelinedGetsMatchSingleGets(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func pipelinedGetsReturnTheSameResponsesAsSingleGets(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let server = try RunningServer(reactorKinds[Int(seed % UInt64(reactorKinds.count))])
     defer { server.stop() }
@@ -102,7 +102,9 @@ import Testing
 
   /// Gets of several connections are batched too. A split or pipelined request on one connection does not affect the
   /// others.
-  @Test(arguments: kinds) func concurrentGetsOfManyConnectionsMatchSingleGets(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func concurrentGetsOfManyConnectionsReturnTheSameResponsesAsSingleGets(_ kind: ReactorKind)
+    throws
+  {
     var generator = SeededGenerator(1)
     let server = try RunningServer(kind, reactors: 1)
     defer { server.stop() }
@@ -214,7 +216,7 @@ import Testing
     #expect(try bystander.frame().header.code == .ok)
   }
 
-  @Test(arguments: kinds) func otherProtocolsAndVersionsAreRejected(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aConnectionWithAnUnknownProtocolOrProtocolVersionIsRejected(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     for (bytes, message) in [
@@ -255,7 +257,7 @@ import Testing
   }
 
   /// After a stop during writes, every response is complete and every acknowledged write survives a restart.
-  @Test(arguments: kinds) func aStopAmidWritesLosesNothingAcknowledged(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aShutdownUnderLoadLosesNoAcknowledgedWrite(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     let socket = try greeted(server)
     var requests: [UInt8] = []

@@ -84,7 +84,7 @@ import Testing
     try RunningNode(directory.path).node.stop()
   }
 
-  @Test func aWALThatDoesNotContinueTheDatabaseIsRejected() throws {
+  @Test func aWALEndingBeforeOrStartingAfterTheAppliedIndexPreventsTheStart() throws {
     let directory = try TemporaryDirectory()
     let empty = directory.path + "/empty"
     try filled(empty, 0)
@@ -192,7 +192,7 @@ import Testing
   }
 
   /// The limit applies regardless of which thread waits for the database.
-  @Test func writesAreRejectedWhileApplyIsBlocked() throws {
+  @Test func writesAreRejectedOnceTooManyEntriesWaitToBeApplied() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.consensus.applyLagLimit = 10 }
     defer { running.node.stop() }
@@ -209,7 +209,7 @@ import Testing
     #expect(taken.allSatisfy { running.sink.wait(for: $0)?.status == .ok })
   }
 
-  @Test func aFailingDiskStopsTheNodeOnce() throws {
+  @Test func aWALDiskFailureIsReportedOnceAndStopsWritesButNotReads() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let running = try RunningNode(directory.path) { options in
@@ -320,7 +320,7 @@ import Testing
   }
 
   /// A stop while the database cannot grow responds to every pending write.
-  @Test func aStopFailsWritesStalledByAFullDisk() throws {
+  @Test func shutdownFailsWritesStalledByAFullDisk() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let running = try RunningNode(directory.path) { options in
@@ -344,7 +344,7 @@ import Testing
 
   /// A node starts even if its WAL has no space for another segment. It has all data and rejects writes, and accepts
   /// them again once space is free.
-  @Test func aNodeStartsWithoutFreeSpaceForItsWAL() throws {
+  @Test func aNodeWithAFullWALDiskStartsAndRejectsWritesUntilSpaceIsFreed() throws {
     let directory = try TemporaryDirectory()
     try filled(directory.path, 50)
     let disk = FaultSwitch()
@@ -372,7 +372,7 @@ import Testing
 
   /// Writes that did not fit in the database were never acknowledged. After a start they wait again, and every
   /// acknowledged write is present.
-  @Test func aNodeStartsWithoutFreeSpaceForItsDatabase() throws {
+  @Test func aNodeWithAFullDatabaseDiskStartsAndRejectsWritesUntilSpaceIsFreed() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let store = try MemoryPageStore(disk)

@@ -7,7 +7,7 @@ import NeedletailWAL
 import Testing
 
 @Suite struct NodeTests {
-  @Test func putsGetsAndDeletesGoThroughTheLog() throws {
+  @Test func putsAndDeletesAreAppliedThroughTheRaftLogAndVisibleToGets() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     #expect(try running.range([97]).header.revision == 1)
@@ -30,7 +30,7 @@ import Testing
     #expect(running.sink.duplicateCount == 0 && running.failures.all.isEmpty)
   }
 
-  @Test func stoppingAndStartingKeepsEverything() throws {
+  @Test func aCleanRestartKeepsKeysRevisionAndIdentityWithoutReplayingTheWAL() throws {
     let directory = try TemporaryDirectory()
     var identity: StoreIdentity?
     for round in 0..<4 {
@@ -89,7 +89,7 @@ import Testing
 
   /// A copy of the files at a random moment of a busy run equals the state after a kill. It must contain every write
   /// acknowledged by then, and only a prefix of the proposed writes.
-  @Test(arguments: seeds(2)) func crashesAtRandomMomentsLoseNothingAcknowledged(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func crashesAtRandomMomentsLoseNoAcknowledgedWrite(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var path = directory.path + "/0"

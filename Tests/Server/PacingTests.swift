@@ -7,7 +7,7 @@ import Testing
 struct PacingTests {
   private let second: UInt64 = 1_000_000_000
 
-  @Test func aCheckpointBeginsEarlyEnoughToEndWithinTheInterval() {
+  @Test func aCheckpointBeginsEarlyEnoughToEndWithinTheCheckpointInterval() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     schedule.applied(entries: 1, bytes: 100)
     let begun = [29, 30].map { schedule.begin(now_ns: $0 * second) }
@@ -19,7 +19,7 @@ struct PacingTests {
     #expect(!idle && schedule.deadline_ns == 87 * second)
   }
 
-  @Test func aCheckpointBeginsEarlyEnoughToEndAtTheLimit() {
+  @Test func aCheckpointBeginsEarlyEnoughToEndWithinItsLimitOfAppliedBytes() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     schedule.applied(entries: 1, bytes: 64 << 20)
     let begun = schedule.begin(now_ns: 1)
@@ -31,7 +31,7 @@ struct PacingTests {
     #expect(schedule.isFull)
   }
 
-  @Test func pausesThrottleACheckpointDuringWritesUnlessItIsBehind() {
+  @Test func aCheckpointIsThrottledDuringWritesUnlessBehindSchedule() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     func pause_ms(after step_ms: UInt64, at now_s: UInt64) -> UInt64 {
       schedule.pause_ns(afterStep_ns: step_ms * 1_000_000, now_ns: now_s * second) / 1_000_000
@@ -54,7 +54,7 @@ struct PacingTests {
     return rows
   }
 
-  @Test func removalTakesShortStepsUnderALightWriteLoad() {
+  @Test func compactionRemovesRowsInShortStepsUnderALightWriteLoad() {
     var pace = RemovalPace(rowsMax: 1000)
     for _ in 0..<10 {
       pace.noteCommit(addedRows: 3)
@@ -64,7 +64,9 @@ struct PacingTests {
     #expect(pace.rows == 30 && pace.due_ns == 300_000)
   }
 
-  @Test(arguments: [1, 450, 100_000], [1, 1000]) func removalOutpacesCommitsOfAnySize(added: Int, rowsMax: Int) {
+  @Test(arguments: [1, 450, 100_000], [1, 1000]) func compactionRemovesRowsFasterThanCommitsOfAnySizeAddThem(
+    added: Int, rowsMax: Int
+  ) {
     var (pace, removed) = (RemovalPace(rowsMax: rowsMax), 0)
     for commits in 1...40 {
       pace.noteCommit(addedRows: added)
@@ -73,7 +75,7 @@ struct PacingTests {
     }
   }
 
-  @Test func aFailedRemovalStepResetsTheBacklog() {
+  @Test func aFailedCompactionStepClearsThePacingBacklogAndDelaysTheNextStep() {
     var pace = RemovalPace(rowsMax: 1000)
     pace.noteCommit(addedRows: 100_000)
     #expect(pace.isBehind && pace.rows == 1000)

@@ -31,7 +31,7 @@ private func plain(_ text: String) -> PlainPassword { PlainPassword(text.utf8) }
     #expect(throws: StatusError.self) { try Password.hash(plain(String(repeating: "x", count: 73)), cost: 4) }
   }
 
-  @Test func takingAPasswordWipesTheRequest() throws {
+  @Test func extractingAPasswordZeroesItsBytesInTheRequestBuffer() throws {
     var request = AuthenticateRequest(name: "anna", password: "first").encoded()
     request += AuthenticateRequest(password: "pässword").encoded()
     let password = try request.withUnsafeMutableBytes { try PlainPassword.take(from: UnsafeRawBufferPointer($0)) }

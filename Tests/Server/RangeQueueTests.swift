@@ -27,7 +27,7 @@ struct RangeQueueTests {
   private mutating func fillSlots() { for id in 0..<RangeLimits.slots { submit(Request(1_000 + id)) } }
   private mutating func remove(_ request: Request) { queue.remove(request, of: request.client) }
 
-  @Test mutating func connectionsTakeTurnsAndKeepTheirOwnOrder() {
+  @Test mutating func queuedRangesRunRoundRobinAcrossConnectionsAndInOrderWithinEach() {
     fillSlots()
     let requests = [1, 1, 1, 2, 2, 3].map { Request($0) }
     for request in requests { submit(request) }
@@ -40,7 +40,7 @@ struct RangeQueueTests {
     }
   }
 
-  @Test mutating func longScansPassTheQueueWithoutDelayingIt() {
+  @Test mutating func longScansHaveTheirOwnConcurrencyLimitAndDoNotDelayQueuedRanges() {
     fillSlots()
     submit(Request(1))
     let scans = (0..<RangeLimits.scanSlots).map { Request(2 + $0) }
@@ -52,14 +52,16 @@ struct RangeQueueTests {
     #expect(queue.hasNext)
   }
 
-  @Test(arguments: [false, true]) mutating func oneConnectionLeavesSlotsForOthers(isMultiplexed: Bool) {
+  @Test(arguments: [false, true]) mutating func oneConnectionCannotTakeAllConcurrencySlotsForLargeRanges(
+    isMultiplexed: Bool
+  ) {
     for _ in 0..<100 { submit(Request(1, isMultiplexed: isMultiplexed)) }
     #expect(queue.running.count == (isMultiplexed ? RangeLimits.slotsPerConnection : 1))
     #expect(queue.hasSlot(for: Request(2).client) && !queue.wantsSlot(of: Request(2).client))
     #expect(queue.wantsSlot(of: queue.running[0].client) == isMultiplexed)
   }
 
-  @Test(arguments: [0, 63 << 10]) mutating func waitingRequestsAreBoundedPerConnectionAndInSum(bytes: Int) {
+  @Test(arguments: [0, 63 << 10]) mutating func queuedRangeRequestsAreLimitedPerConnectionAndInTotal(bytes: Int) {
     fillSlots()
     let each = RangeLimits.placesPerConnection / (1 + bytes / 1_024)
     for id in 0...16 {
@@ -80,14 +82,14 @@ struct RangeQueueTests {
     return progress.hasStopped
   }
 
-  @Test func aResponseIsUnreadAfterTwoSecondsWithoutAnAcceptedByte() {
+  @Test func aResponseCountsAsStalledWhenItsClientAcceptsNoByteForTwoSeconds() {
     #expect(!hasStopped(afterChecks: 9) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(hasStopped(afterChecks: 10) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(!hasStopped(afterChecks: 99) { .init(isOffering: true, written: 900, acknowledged: $0 / 10) })
     #expect(!hasStopped(afterChecks: 99) { _ in .init(isOffering: false, written: 5, acknowledged: 5) })
   }
 
-  @Test func laterTrafficOfOtherStreamsDoesNotProtectABlockedOne() {
+  @Test func aBlockedStreamCountsAsStalledDespiteLaterTrafficOnOtherStreams() {
     func sample(_ check: Int) -> ReadProgress.Sample {
       .init(isOffering: true, written: 20 + check, acknowledged: check, blockedSince_ms: 7)
     }

@@ -122,7 +122,7 @@ private func unknown(_ text: String) -> NodeResponse {
     server.stop()
   }
 
-  @Test func aLockOrCampaignWithoutALeaseIsGrantedOne() throws {
+  @Test func aLockOrCampaignRequestWithoutALeaseGetsANewLease() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let won = try caller.lock("z", 0)
@@ -390,7 +390,7 @@ private func unknown(_ text: String) -> NodeResponse {
 
   /// A connection's waiting calls are limited, and its other requests are still served. A stop does not wait for those
   /// calls.
-  @Test func waitingCallsAreBounded() throws {
+  @Test func waitingLockCallsAreLimitedPerConnectionAndDoNotDelayShutdown() throws {
     let server = try RunningServer(.auto)
     let (owner, many) = (try Caller(server), try Caller(server))
     _ = try owner.lock("n", try owner.grant())

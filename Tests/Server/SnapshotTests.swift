@@ -106,7 +106,7 @@ import Testing
   }
 
   /// An idle snapshot is released together with its reader.
-  @Test func anIdleSnapshotIsReleasedWithItsReader() throws {
+  @Test func anIdleSnapshotDownloadExpiresAndReleasesItsDatabaseReader() throws {
     let server = try RunningServer(.auto) { $0.snapshots.idle_ms = 200 }
     defer { server.stop() }
     _ = try fill(server, 60)

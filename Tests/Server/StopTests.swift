@@ -5,7 +5,7 @@ import NeedletailWAL
 import Testing
 
 @Suite struct StopTests {
-  @Test(arguments: reactorKinds) func callsPendingAtTheStopDeadlineFailAsUnavailable(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func callsPendingAtTheShutdownDeadlineFailAsUnavailable(_ kind: ReactorKind) throws {
     let fault = FaultSwitch()
     let server = try RunningServer(kind, reactors: 1) { options in
       let (path, log) = (options.dataDirectory + "/member/wal", options.log)

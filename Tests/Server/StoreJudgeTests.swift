@@ -42,7 +42,7 @@ import Testing
     ]
   }
 
-  @Test func anInvalidStoreIsRejectedByStartCheckAndRestore() throws {
+  @Test func anInvalidStoreFailsValidationAndCanBeNeitherStartedNorRestored() throws {
     for (text, change) in damages() {
       let directory = try changedDirectory(change)
       let rejection = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }
@@ -62,7 +62,7 @@ import Testing
     }
   }
 
-  @Test func anIntactStorePassesCheckAndRestore() throws {
+  @Test func anIntactStorePassesValidationAndRestoresFromItsSnapshot() throws {
     let directory = try changedDirectory { _ in }
     let database = try Database.open(directory.path + "/member/db")
     #expect(StoreValidator.problem(of: database) == nil)
@@ -78,7 +78,7 @@ import Testing
 
   /// The stored name of a long key has a length that depends on the page size. A copy with larger pages keeps the names
   /// of the smaller ones.
-  @Test func leasesKeepTheirLongKeysWhenPagesGrow() throws {
+  @Test func longKeysStayAttachedToTheirLeasesAfterThePageSizeIsIncreased() throws {
     let directory = try TemporaryDirectory()
     var running = try RunningNode(directory.path)
     let keys = [Bytes(repeating: 1, count: 1000), Bytes(repeating: 2, count: 995), Bytes(repeating: 3, count: 10)]

@@ -43,7 +43,7 @@ extension RunningNode {
 
   private func get(_ key: String) -> TxnOperation { .range(RangeRequest(.key(Bytes(key.utf8)))) }
 
-  @Test func compareAndSwapGoesThroughTheLog() throws {
+  @Test func writeTransactionsGoThroughTheRaftLogAndReadOnlyOnesBypassTheLog() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     let swap = TxnRequest(
@@ -114,7 +114,7 @@ extension RunningNode {
 
   /// An empty operation takes four bytes in a request and hundreds in memory, so operations are counted before they are
   /// allocated. The count includes nested lists, each of which is within the limit by itself.
-  @Test func nestedOperationsAreCountedDuringParsing() throws {
+  @Test func tooManyNestedOperationsAreRejectedWhileATransactionIsParsed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.txnOperationsMax = 64 }
     defer { running.node.stop() }
@@ -160,7 +160,7 @@ extension RunningNode {
   }
 
   /// The stack depth stays bounded, however deeply a request nests.
-  @Test func transactionNestingIsBounded() throws {
+  @Test func aTransactionNestedTooDeeplyIsRejected() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }

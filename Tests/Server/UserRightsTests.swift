@@ -75,7 +75,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
   }
 
-  @Test func aTokenExpiresOnlyWhenUnused() throws {
+  @Test func anAuthTokenExpiresOnlyAfterGoingUnusedForItsTTL() throws {
     try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
       let (server, root) = try meter.step { try guardedServer { $0.users.tokenTTL = 3 } }
       defer { server.stop() }
@@ -216,7 +216,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
   // MARK: Intervals
 
   /// Compares the merged intervals with a check of each permission.
-  @Test(arguments: seeds(3)) func mergedIntervalsEqualTheUnionOfThePermissions(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func mergedPermissionRangesCoverExactlyThePermittedKeys(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     func key(_ longest: Int) -> [UInt8] { (0...random.below(longest)).map { _ in random.pick([0, 1, 2, 255]) } }
     func end(after key: [UInt8]) -> [UInt8]? {

@@ -107,7 +107,7 @@ func rejection(_ error: StatusError) -> NodeResponse {
     #expect(try caller.addUser(String(repeating: "n", count: 256), nil).status == .invalidArgument)
   }
 
-  @Test func permissionsAreSortedAndReplaced() throws {
+  @Test func aRolesPermissionsAreSortedByKeyAndRegrantingARangeReplacesItsType() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let caller = try UserSession(server)

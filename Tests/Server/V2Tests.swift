@@ -89,21 +89,21 @@ private final class V2Store {
 }
 
 @Suite struct V2Tests {
-  @Test func pathsAreCleanedAsGoDoes() {
+  @Test func v2KeyPathsAreNormalizedByResolvingDotsAndExtraSlashes() {
     for (text, clean) in [
       ("", ""), ("/", ""), ("/a//b/", "/a/b"), ("a/./b", "/a/b"), ("/a/../b", "/b"), ("/../../a", "/a"),
       ("/..a", "/..a"),
     ] { #expect(V2Path(cleaning: Array(text.utf8)).text == clean) }
   }
 
-  @Test func timesAreWrittenAsGoDoes() {
+  @Test func v2TimesAreFormattedAsRFC3339WithoutTrailingZeros() {
     for (seconds, ns, text) in [
       (0, 0, "1970-01-01T00:00:00Z"), (951_782_400, 0, "2000-02-29T00:00:00Z"),
       (1_800_000_000, 120_000_000, "2027-01-15T08:00:00.12Z"), (4_102_444_799, 1, "2099-12-31T23:59:59.000000001Z"),
     ] as [(Int64, Int64, String)] { #expect(V2Time.text(seconds * 1_000_000_000 + ns) == text) }
   }
 
-  @Test func aKeyIsSetReadAndDeleted() throws {
+  @Test func v2SetGetAndDeleteReturnEtcdsStatusCodesAndJSON() throws {
     let store = try V2Store()
     #expect(try store.get("/") == #"200 {"action":"get","node":{"dir":true}}"#)
     #expect(
@@ -162,7 +162,7 @@ private final class V2Store {
     #expect(try store.get("/d/a/deep").hasPrefix("404"))
   }
 
-  @Test func keysExpireByTheTimeRecordedInTheLog() throws {
+  @Test func v2KeysExpireByTheTimeInTheRaftLogNotByTheLocalClock() throws {
     let store = try V2Store()
     let now = store.now_ns
     func expiring(after seconds: Int64) -> (inout V2Command) -> Void {
@@ -191,7 +191,7 @@ private final class V2Store {
     #expect(try other.events("/", from: 1, isRecursive: true) == store.events("/", from: 1, isRecursive: true))
   }
 
-  @Test func theHistoryHasThePastThousandChanges() throws {
+  @Test func theV2WatchHistoryKeepsTheLastThousandEvents() throws {
     let store = try V2Store()
     try store.apply(.set, "/a/b", "1")
     try store.apply(.set, "/a/_h/c", "2")

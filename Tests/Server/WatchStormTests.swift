@@ -209,7 +209,7 @@ private final class Story: @unchecked Sendable {
     #expect(watches.contains { !$0.lost.isEmpty }, "compaction took nothing from anybody")
   }
 
-  @Test(arguments: seeds(2)) func eachChangeIsSeenOnceAndInOrder(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func everyWatcherReceivesEachMatchingEventOnceAndInOrder(seed: UInt64) throws {
     try Self.storm(seed: seed, rounds: 4, watches: 160, operations: 500)
   }
 

@@ -47,7 +47,7 @@ import Testing
 
   /// Many range watches that match one large event do not all get a copy at once. Each receives it when it has
   /// capacity.
-  @Test func aLargeEventReachesManyWatchersDespiteTheCollectionLimit() throws {
+  @Test func aLargeEventReachesAllWatchersEvenIfItsCopiesExceedTheMemoryLimit() throws {
     let (running, directory) = try start { $0.watch.collectedBytes = 4 << 20 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -60,7 +60,7 @@ import Testing
   }
 
   /// Every read of past revisions creates an index, so its groups must be freed with it.
-  @Test func releasingAWatchIndexFreesItsGroups() {
+  @Test func releasingAWatchIndexDoesNotLeakItsWatcherGroups() {
     let member = bytes("a").withUnsafeBytes { key in
       WatchMember(
         WatchInterest(
@@ -193,7 +193,7 @@ import Testing
     #expect(running.sink.streams.wait { stream.requestsConsumed == 5 })
   }
 
-  @Test func cancelEndsOneWatch() throws {
+  @Test func cancellingAWatchLeavesTheOtherWatchesOfItsStreamRunning() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -219,7 +219,7 @@ import Testing
   }
 
   /// A transaction's events arrive together and in order, with the previous key-value pairs.
-  @Test func aTransactionIsOneResponse() throws {
+  @Test func aRangeDeletionArrivesAsOneWatchResponseWithThePreviousValue() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     _ = try running.put(bytes("a"), bytes("old"))
@@ -359,7 +359,7 @@ import Testing
   }
 
   /// Events that exceed the ring's capacity are not kept in memory. Watchers read them from the store's log.
-  @Test func eventsTooLargeForTheRingAreReadFromTheStore() throws {
+  @Test func eventsTooLargeForTheInMemoryBufferAreReadFromTheStore() throws {
     let (running, directory) = try start { $0.watch.ringBytes = 4 << 10 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -399,7 +399,7 @@ import Testing
   }
 
   /// A reactor can see a commit before the hub has its events.
-  @Test func progressWaitsForTheEventsOfItsRevision() throws {
+  @Test func aProgressResponseIsSentOnlyAfterTheEventsOfItsRevision() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams
@@ -420,7 +420,7 @@ import Testing
 
   /// The first watcher arrives while a commit is in flight. It must receive that event, although no later write
   /// follows.
-  @Test func theFirstWatcherReceivesACommitInFlight() throws {
+  @Test func theFirstWatcherReceivesTheEventOfAWriteAlreadyInFlight() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams

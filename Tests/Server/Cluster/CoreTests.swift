@@ -18,7 +18,7 @@ import Testing
     #expect(served == MemberState.allCases.map { expected[$0] ?? [] })
   }
 
-  @Test func peersAgreeOnTheirHighestCommonVersion() {
+  @Test func peersAgreeOnTheirHighestCommonProtocolVersion() {
     let handshake = Handshake(
       identity: StoreIdentity(clusterID: 1, memberID: 2), incarnation: 1, diskID: 1, origin: 5,
       versions: PeerVersion.supported)
@@ -32,7 +32,7 @@ import Testing
     #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 
-  @Test func aRenewalIsAcknowledgedOnlyAfterItsCheckpointIsUndone() throws {
+  @Test func aLeaseRenewalIsAcknowledgedOnlyAfterItsCheckpointedTTLIsCleared() throws {
     var table = LeaseTable()
     table.grant(7, ttl: 600, remaining: 10, now_ns: 0)
     var (leases, effects) = (Leases(table, ConsensusOptions(), now_ns: 0), Effects())
@@ -81,7 +81,7 @@ import Testing
       received_ns: 0, deadline_ns: 100)
   }
 
-  @Test func smallLeaseRequestsUseTheControlChannel() {
+  @Test func smallLeaseRequestsAreForwardedOnThePeerControlChannel() {
     #expect(request(.leaseKeepAlive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7, keys: true)).channel == .data)
@@ -157,12 +157,12 @@ import Testing
     return (roundTrips, bytes, window)
   }
 
-  @Test func aDownloadIsPipelinedWithinItsWindow() throws {
+  @Test func aSnapshotDownloadPipelinesUpToEightMiBOfChunkRequests() throws {
     let (roundTrips, bytes, window) = try download(32 << 20)
     #expect(roundTrips <= 10 && bytes == 32 << 20 && window * Self.chunkBytes == 8 << 20)
   }
 
-  @Test func aDownloadSlowsDownForABusySource() throws {
+  @Test func aSnapshotDownloadKeepsFewerChunksInFlightWhenTheSenderIsBusy() throws {
     let (_, bytes, window) = try download(8 << 20 + 5, accepted: 3)
     #expect(bytes == 8 << 20 + 5 && window <= 6)
   }

@@ -71,7 +71,7 @@ import Testing
   }
 
   /// 17780, 18089: a member that stopped during a compaction restarted with a different history.
-  @Test func aStopDuringACompactionPreservesTheRevision() throws {
+  @Test func aRestartDuringACompactionPreservesTheCurrentRevision() throws {
     let directory = try TemporaryDirectory()
     let node = try RunningNode(directory.path)
     for value in 0..<300 { _ = try node.put(Array("k\(value % 10)".utf8), [UInt8(value % 256)]) }

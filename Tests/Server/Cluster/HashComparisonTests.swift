@@ -31,7 +31,7 @@ import Testing
     #expect(comparison(7, [hash(8)], of: 2).accused == [0])
   }
 
-  @Test func hashesOfOtherRevisionsOrCompactionsAreNotCompared() {
+  @Test func memberHashesAreComparedOnlyAtTheSameRevisionAndCompactedRevision() {
     let found = comparison(7, [hash(8, compacted: 6), hash(9, at: 11), hash(7)])
     #expect(found.accused.isEmpty && found.different.isEmpty && found.checkedCount == 1)
   }

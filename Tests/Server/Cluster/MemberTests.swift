@@ -43,7 +43,7 @@ import Testing
     #expect(!["unix://", "unix://a\0b", "unix://" + String(repeating: "a", count: 108)].contains(where: PeerURL.isOne))
   }
 
-  @Test func ownURLsAreComparedByAddress() throws {
+  @Test func advertisedPeerURLsAreMatchedToMembersByResolvedAddress() throws {
     let hosts = ["a": ["10.0.0.1", "::1"], "b": ["10.0.0.2"], "both": ["10.0.0.1", "10.0.0.2"], "unknown": []]
     func resolve(_ host: String) -> [String] { hosts[host] ?? [host] }
     var plan = ClusterPlan()
@@ -93,7 +93,7 @@ import Testing
     return nil
   }
 
-  @Test func aRemovalLeavesAQuorumOfLiveMembers() {
+  @Test func aMemberRemovalIsRejectedUnlessAQuorumOfLiveMembersRemains() {
     let rules = rules([member(1), member(2), member(3)], connected: [1], reconnected: [2])
     #expect(rejection { () throws(StatusError) in try rules.checkRemoving(2) } == MemberRules.unhealthy.message)
     #expect(rejection { () throws(StatusError) in try rules.checkRemoving(1) } == MemberRules.unhealthy.message)

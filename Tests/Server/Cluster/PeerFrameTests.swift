@@ -19,7 +19,7 @@ import Testing
     return out
   }
 
-  @Test func raftMessagesRoundTrip() throws {
+  @Test func raftMessagesAreUnchangedByEncodingAndDecoding() throws {
     #expect(try PeerFrame.readMessage(body(message)[...]) == message)
     let snapshot = Message(.snapshot, to: 2, from: 1, term: 7, snapshot: Snapshot(index: 5, term: 3))
     #expect(try PeerFrame.readMessage(body(snapshot)[...]) == snapshot)
@@ -58,7 +58,7 @@ import Testing
   }
 
   /// Release 0.2.0 ignores the bytes after the members, and sends none.
-  @Test func aHelloAppendsItsVersionsCompatiblyWithOlderPeers() throws {
+  @Test func versionFieldsInThePeerHandshakeStayCompatibleWithOlderReleases() throws {
     var old = PeerHello(clusterID: 1, from: 2, to: 3)
     (old.channel, old.incarnation, old.diskID, old.members) = (.data, 4, 5, [6, 7])
     var new = old
@@ -73,7 +73,7 @@ import Testing
     #expect(throws: PeerError.self) { try PeerMessage(.hello, (oldBytes + [2, 1] + newBytes.suffix(8))[...]) }
   }
 
-  @Test func aForwardedRequestCarriesItsCaller() throws {
+  @Test func aForwardedRequestCarriesTheIdentityOfItsCaller() throws {
     var request = PeerRequest(number: 7, .memberRemove, [8, 1])
     #expect(bytes(.request(request)).count == 18, "the form of release 0.2.0")
     for caller in [Proposer.nobody, .server, .user(Caller(.jwt, Array("ann".utf8), revision: 12))] {

@@ -33,7 +33,7 @@ struct PeerLinkTests {
     }
   }
 
-  @Test func aPeerConnectionClosesFiveSecondsAfterItsLastBytes() {
+  @Test func aPeerConnectionClosesAfterFiveSecondsOfSilence() {
     #expect(closingSecond(heardUntil: 0) == 6)
     #expect(closingSecond(heardUntil: 60) == 65)
     #expect(closingSecond(heardUntil: 0, from: 30) == 35, "a process that was paused blames no connection")

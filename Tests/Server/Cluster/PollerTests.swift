@@ -7,7 +7,7 @@ import Testing
 
 struct PollerTests {
   /// A WAL write may be reaped before its signal is seen. That signal must not keep the thread awake.
-  @Test func aSignalEndsOneWait() throws {
+  @Test func anEventFDSignalWakesThePollerExactlyOnce() throws {
     let signal = nt_eventfd()
     defer { close(signal) }
     let poller = try Poller(signals: [signal])
@@ -18,7 +18,7 @@ struct PollerTests {
     }
   }
 
-  @Test func aSocketIsReportedWhileItIsReadyAndRegistered() throws {
+  @Test func thePollerReportsASocketOnlyWhileReadyAndRegistered() throws {
     var pair: [Int32] = [0, 0]
     try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &pair) == 0)
     defer { for end in pair { close(end) } }

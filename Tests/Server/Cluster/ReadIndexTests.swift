@@ -17,7 +17,7 @@ import Testing
     reads.grant(applied: applied) ? reads.granted.ticket : nil
   }
 
-  @Test func aReadIndexBatchIsGrantedWhenItsIndexIsApplied() throws {
+  @Test func aBatchOfReadsIsReleasedOnlyOnceItsReadIndexIsApplied() throws {
     var reads = ReadIndex(incarnation: 1, ConsensusOptions())
     let (first, second) = (try begin(&reads, ticket: 1), try begin(&reads, ticket: 2))
     reads.confirm(ReadState(index: 10, context: first))
@@ -41,7 +41,7 @@ import Testing
     #expect(granted(&reads, applied: 100) == 3)
   }
 
-  @Test func readsAfterABatchClosesJoinTheNextBatch() {
+  @Test func readsArrivingAfterAReadIndexBatchClosesJoinTheNextBatch() {
     let gate = ReadGate()
     let (first, same) = (gate.join(0), gate.join(3))
     #expect(!gate.isWanted)
@@ -54,7 +54,7 @@ import Testing
   }
 
   /// A reactor whose older calls were served is also woken for the batch of its later calls.
-  @Test func aReactorWaitingForTwoBatchesIsWokenForBoth() {
+  @Test func aReactorWaitingForTwoReadIndexBatchesIsWokenForBoth() {
     let gate = ReadGate()
     _ = gate.join(2)
     let first = gate.close()
@@ -66,7 +66,7 @@ import Testing
     #expect(gate.waitOn(2, seen: first), "what came between the look and the mark is told at once")
   }
 
-  @Test func aCallbackRunsWhenItsBatchIsGrantedOrExpires() {
+  @Test func aWaitingReadIsCalledBackWhenItsReadIndexBatchSucceedsOrTimesOut() {
     let gate = ReadGate()
     let told = Guarded<[Bool]>([])
     #expect(gate.join(now_ns: 10) { isNewest in told.withLock { $0.append(isNewest) } })

@@ -14,7 +14,7 @@ struct ReadPacingTests {
     return pacing
   }
 
-  @Test func aSmallBatchRequestsItsReadIndexImmediately() {
+  @Test func aSmallBatchOfReadsRequestsItsReadIndexImmediately() {
     var pacing = ReadPacing()
     for ticket in 1...3 as ClosedRange<UInt64> {
       pacing.joined(ticket, reads: 8)
@@ -41,7 +41,7 @@ struct ReadPacingTests {
     #expect(pacing.endBatch(now_ns: 1_000_000) == 2)
   }
 
-  @Test func aBatchThatIsAlreadyGrantedNeedsNoReadIndexRequest() {
+  @Test func readsThatWereAlreadyServedTriggerNoReadIndexRequest() {
     var pacing = crowded()
     pacing.served(through: 2)
     #expect(pacing.endBatch(now_ns: 2) == nil)
