@@ -44,7 +44,7 @@ struct AsyncTests {
     return result
   }
 
-  @Test func waitingUpdatesShareOneCheckpoint() async throws {
+  @Test func queuedAsyncUpdatesShareOneCheckpoint() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     let before = database.statistics.checkpoints
@@ -91,7 +91,7 @@ struct AsyncTests {
     #expect(try entries(database) == 1)
   }
 
-  @Test func asyncCallsThrowClosureDiskAndClosedErrors() async throws {
+  @Test func asyncCallsReportAThrowingClosureADiskErrorAndAClosedDatabase() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     await #expect(throws: Abandoned.self) {

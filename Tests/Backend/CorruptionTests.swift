@@ -124,7 +124,7 @@ struct CorruptionTests {
   }
 
   /// A failed delete removes nothing, even if the corruption is in the neighbour that it tried to merge with.
-  @Test func failedEditsChangeNothing() throws {
+  @Test func aDeleteThatFailsOnACorruptPageRemovesNoEntry() throws {
     let patient = try Patient(pageSize: 512)
     var failures = 0
     for id in patient.find(.leaf) {
@@ -150,7 +150,7 @@ struct CorruptionTests {
 
   /// A key outside the tree's prefix changes both spines. Corruption on the second must be detected before the first
   /// changes.
-  @Test func aFailedPutOutsideTheTreePrefixChangesNothing() throws {
+  @Test func aPutThatHitsCorruptionWhileShorteningTheTreePrefixChangesNothing() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "spine", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }

@@ -259,7 +259,7 @@ struct CrashTests {
   }
 
   /// Each bitmap area must receive the changes since that area was written, not since the last checkpoint.
-  @Test func eachBitmapAreaTracksItsOwnChangedGroups() throws {
+  @Test func eachCopyOfTheAllocationBitmapTracksChangesSinceItsOwnLastWrite() throws {
     var pages = PublishedPages(FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 8192))
     for area in [0, 1] { _ = pages.takeChangedGroups(area: area) }
     pages.set([PageID(100)], isLive: true) { ($0, 1) }

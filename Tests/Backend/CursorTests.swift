@@ -13,7 +13,7 @@ struct CursorTests {
   }
 
   @Test(arguments: KeyShape.allCases, [512, 4096])
-  func repeatedSeeksOfOneCursorMatchASortedArray(shape: KeyShape, pageSize: Int) throws {
+  func aReusedCursorSeeksToTheSameKeysAsASearchOfASortedArray(shape: KeyShape, pageSize: Int) throws {
     var options = DatabaseOptions()
     options.pageSize = pageSize
     let directory = try TemporaryDirectory()

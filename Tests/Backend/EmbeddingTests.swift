@@ -62,7 +62,7 @@ struct EmbeddingTests {
   }
 
   /// A reader caches the tree that it used last. The cache must not be used after the tree has changed or was dropped.
-  @Test func aReadersCachedTreeFollowsUpdatesAndDrops() throws {
+  @Test func aReaderSeesUpdatesAndDropsOfATreeThatItHasCached() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     let key = bytes("key")
@@ -128,7 +128,7 @@ struct EmbeddingTests {
     #expect(found == [true, false])
   }
 
-  @Test func invalidCallsThrowTypedErrors() throws {
+  @Test func aSecondOpenAnEmptyKeyOrNameAndUseAfterCloseThrowDistinctErrors() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     #expect(throws: DatabaseError.inUse(path: directory.file("db"))) { try Database.open(directory.file("db")) }
@@ -140,7 +140,7 @@ struct EmbeddingTests {
     #expect(throws: DatabaseError.closed) { try database.update { _ = try $0.tree("t") } }
   }
 
-  @Test func anAbandonedUpdateLeavesNothing() throws {
+  @Test func anUpdateThatThrowsIsRolledBack() throws {
     struct Abandon: Error {}
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))

@@ -174,7 +174,7 @@ struct ErrorInjectionTests {
   }
 
   /// A deletion frees space on a full disk once it is durable.
-  @Test func deletingFreesAFullDisk() throws {
+  @Test func durableDeletionsMakeRoomForNewWritesOnAFullDisk() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "full", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }

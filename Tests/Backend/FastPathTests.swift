@@ -102,7 +102,9 @@ struct FastPathTests {
     return wrong
   }
 
-  @Test(arguments: pageSizes, seeds(3)) func randomHintsChangeNoResult(pageSize: Int, seed: UInt64) throws {
+  @Test(arguments: pageSizes, seeds(3)) func getsReturnCorrectValuesWhenLookupHintsAreScrambled(
+    pageSize: Int, seed: UInt64
+  ) throws {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)
     var random = SeededGenerator(seed)
     try tied.database.withSnapshot { snapshot in
@@ -117,7 +119,7 @@ struct FastPathTests {
   }
 
   @Test(arguments: pageSizes, seeds(3))
-  func anOldSnapshotAndAWriterShareHintsButNoResults(pageSize: Int, seed: UInt64) throws {
+  func oldAndNewSnapshotsReadTheirOwnValuesDespiteSharedLookupHints(pageSize: Int, seed: UInt64) throws {
     var tied = try TiedTree(pageSize: pageSize, seed: seed)
     let (database, tree, probes, old) = (tied.database, tied.tree, tied.probes, tied.entries)
     try database.withSnapshot { snapshot in
@@ -180,7 +182,9 @@ struct FastPathTests {
     }
   }
 
-  @Test(arguments: pageSizes, seeds(3)) func fastSeeksAndStepsAgreeWithCheckedOnes(pageSize: Int, seed: UInt64) throws {
+  @Test(arguments: pageSizes, seeds(3)) func fastPathCursorSeeksAndStepsAgreeWithTheCheckedPath(
+    pageSize: Int, seed: UInt64
+  ) throws {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)
     let sorted = tied.entries.keys.sorted(by: lexicographic)
     var random = SeededGenerator(seed)

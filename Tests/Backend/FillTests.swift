@@ -23,7 +23,7 @@ struct FillTests {
   private static func key(_ i: Int) -> [UInt8] { Array("/registry/pods/".utf8) + Array(String(1_000_000 + i).utf8) }
 
   /// Leaves that only ever split in the middle would be 69 % full.
-  @Test(arguments: [40, 256]) func randomInsertionsFillLeaves(valueLength: Int) throws {
+  @Test(arguments: [40, 256]) func randomInsertionsKeepLeavesOverThreeQuartersFull(valueLength: Int) throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory)
     defer { database.close() }
@@ -44,7 +44,7 @@ struct FillTests {
 
   // MARK: Sorted input
 
-  @Test(arguments: [512, 4096]) func appendingFillsPages(pageSize: Int) throws {
+  @Test(arguments: [512, 4096]) func appendingSortedKeysLeavesPagesNearlyFull(pageSize: Int) throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory, pageSize: pageSize)
     defer { database.close() }

@@ -36,7 +36,7 @@ struct FolioTests {
     folios.add(offset: 3 * folio + UInt64(blocks.lowerBound * 4096), count: blocks.count * 4096) { _ in isDirty }
   }
 
-  @Test func aFolioIsDenseWhileHalfOfItIsDirty() {
+  @Test func aFolioIsWrittenThroughTheMappingOnlyWhileHalfOfItIsDirty() {
     var folios = DirtyFolios(canConfirm: true)
     // The same blocks again make nothing dirty.
     for _ in 0..<4 { write(0..<255, &folios) }
@@ -53,7 +53,7 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func repeatedWriteCallsAllowMappedStoresUntilWriteback() {
+  @Test func manyWritesToOneBlockSwitchItsFolioToMappedWritesUntilWriteback() {
     var folios = DirtyFolios(canConfirm: true)
     for _ in 0..<512 {
       write(0..<1, &folios)
@@ -65,14 +65,14 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func writeCallsSpreadOverManyBlocksAllowNoMappedStores() {
+  @Test func writesSpreadOverManyBlocksDoNotSwitchAFolioToMappedWrites() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<100, &folios)
     for _ in 0..<1_000 { folios.noteCall(3) }
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func withoutDirtyConfirmationOneBatchMustFillHalfAFolio() {
+  @Test func ifAFoliosDirtyStateIsUnknownMappedWritesNeedABatchOfHalfItsSize() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<300, &folios)
     #expect(folios.allowsStores(3))
@@ -83,7 +83,7 @@ struct FolioTests {
   }
 
   /// A store would make the disk write 2 MiB for each page.
-  @Test(.needsExt4, .needsCachestat) func externalWritebackPreventsMappedStores() throws {
+  @Test(.needsExt4, .needsCachestat) func aFolioSyncedThroughAnotherDescriptorGetsNoMappedWrites() throws {
     try withStore { store in
       try store.grow(to: 4 * folio)
       let other = open("/proc/self/fd/\(store.descriptor)", O_RDONLY)
@@ -101,7 +101,7 @@ struct FolioTests {
     }
   }
 
-  @Test(.needsExt4, .needsCachestat) func aRangeSyncWritesItsRangeBack() throws {
+  @Test(.needsExt4, .needsCachestat) func aRangeSyncLeavesItsRangeCleanInThePageCache() throws {
     try withStore { store in
       try store.grow(to: 2 * folio)
       try [UInt8](repeating: 7, count: 2 * Int(folio)).withUnsafeBytes {
@@ -113,7 +113,7 @@ struct FolioTests {
   }
 
   /// Random runs of random lengths, syncs and growth, against the same bytes in memory.
-  @Test(arguments: seeds(4)) func publishedRunsAreReadBack(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func writtenPagesReadBackIdenticallyFromTheMappingAndTheFile(seed: UInt64) throws {
     var rng = SeededGenerator(seed)
     try withStore { store in
       var model = [UInt8](repeating: 0, count: 4 << 20)

@@ -43,7 +43,7 @@ struct ForeignPagesTests {
     }
   }
 
-  @Test(arguments: seeds(4)) func pagesOfAnotherCheckpointNeverReturnAnotherKeysValue(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func pagesMixedInFromAnotherCheckpointNeverYieldAnotherKeysValue(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let pageSize = seed % 4 == 3 ? 4096 : 512
     let history = try History(pageSize: pageSize)

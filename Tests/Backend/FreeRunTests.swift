@@ -14,7 +14,7 @@ struct FreeRunTests {
     return nil
   }
 
-  @Test(arguments: seeds(8)) func runAllocationMatchesALinearSearch(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func contiguousAllocationFindsTheSameFreePagesAsALinearSearch(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 512), pages: 300)
     var isFree: [Bool] = []
@@ -62,12 +62,12 @@ struct FreeRunTests {
     return free.runs.steps - before
   }
 
-  @Test func runAllocationSkipsSingleFreePages() throws {
+  @Test func isolatedFreePagesDoNotSlowDownContiguousAllocation() throws {
     let (few, many) = (try steps(holes: 5_000), try steps(holes: 50_000))
     #expect(few > 0 && many <= 2 * few && many < 50 * 1_000)
   }
 
-  @Test func singlePageAllocationsDoNotUseTheRunIndex() throws {
+  @Test func singlePageAllocationsDoNotUseTheIndexOfContiguousFreePages() throws {
     var free = FreeSpace(geometry: try PageGeometry(pageSize: 4096), pages: 4_096)
     for page in free.allocate(1_000) ?? [] { free.release(page, count: 1) }
     let page = free.allocateRun(1)

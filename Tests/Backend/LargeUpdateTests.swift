@@ -98,7 +98,7 @@ struct LargeUpdateTests {
     try expect(open(store.powerCut(.none, using: &random)), after)
   }
 
-  @Test func cursorsSurviveSpillsAndNewTrees() throws {
+  @Test func aCursorKeepsItsPlaceWhileItsUpdateSpillsPagesAndCreatesTrees() throws {
     let database = try open(SimulatedPageStore())
     try database.update { update in
       // A name this long puts a tree into the shared one, where creating another tree moves its entries.

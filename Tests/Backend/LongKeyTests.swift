@@ -80,7 +80,7 @@ struct LongKeyTests {
   }
 
   /// Inserts repeatedly between the same two keys, from both sides. A gap of 2⁶⁴ labels can be halved only 64 times.
-  @Test func longKeysStayOrderedWhenTheirLabelsRunOut() throws {
+  @Test func longKeysStayOrderedAfterManyInsertionsBetweenTheSameTwoKeys() throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory, pageSize: 512)
     let first = [UInt8](repeating: 3, count: 200)

@@ -74,7 +74,7 @@ struct LongValueTests {
   }
 
   /// The layout accounts for each page once, wherever the file ends.
-  @Test(arguments: [512, 4096, 65536]) func theLayoutGivesEachGroupDistinctBitmapPages(pageSize: Int) {
+  @Test(arguments: [512, 4096, 65536]) func theFileLayoutGivesEachPageGroupItsOwnBitmapPages(pageSize: Int) {
     for firstWide in [1, 3] {
       let layout = FileLayout(pageSize: pageSize, firstWide: firstWide)
       let narrow = firstWide * layout.groupPages

@@ -146,7 +146,7 @@ import Testing
   }
 
   /// The file grows to the reservation in the options, and no further.
-  @Test func theFileNeverGrowsBeyondItsReservation() throws {
+  @Test func theFileNeverGrowsBeyondItsReservedAddressSpace() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.reservation = 16 << 20

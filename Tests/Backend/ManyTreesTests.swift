@@ -56,7 +56,7 @@ struct ManyTreesTests {
     }
   }
 
-  @Test(arguments: seeds(6)) func randomTreeCreationsAndDropsMatchAModel(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func treesMatchInMemoryDictionariesAfterRandomCreationsEditsAndDrops(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()

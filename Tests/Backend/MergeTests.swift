@@ -147,7 +147,7 @@ struct MergeTests {
     #expect(walks.rejectedEdits > 0)
   }
 
-  @Test(arguments: seeds(4)) func aWriteThatFindsTheDiskFullUndoesTheWholeWalk(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aDiskWriteThatFindsNoSpaceRollsBackAllCursorEditsOfItsUpdate(seed: UInt64) throws {
     let walks = try Walks(seed: seed, size: 200, dirtyPages: 4)
     var failures = 0
     for move in Walks.Move.allCases + Walks.Move.allCases {
@@ -172,7 +172,7 @@ struct MergeTests {
   }
 
   /// The first leaf has the tree's short prefix, so it cannot take the entries of its full neighbour.
-  @Test func aQueueLeavesNoEmptyPagesBehind() throws {
+  @Test func deletingKeysInAscendingOrderLeavesNoEmptyPagesBehind() throws {
     let database = try Database(store: SimulatedPageStore(), path: "queue", options: options(pageSize: 512))
     func key(_ i: Int) -> [UInt8] { [UInt8](repeating: 7, count: 20) + [UInt8(i >> 8), UInt8(i & 255)] }
     try database.write { batch in
@@ -203,7 +203,7 @@ struct MergeTests {
   }
 
   /// The pages at the start of each queue have a short prefix, so they stay when they are empty.
-  @Test func aShrinkMovesPagesThatHaveNoKey() throws {
+  @Test func aFileShrinkRelocatesEmptyTreePages() throws {
     let database = try Database(store: SimulatedPageStore(), path: "keyless", options: options(pageSize: 512))
     func key(_ queue: Int, _ i: Int) -> [UInt8] {
       [UInt8](repeating: UInt8(queue), count: 60) + [UInt8(i >> 8), UInt8(i & 255)]

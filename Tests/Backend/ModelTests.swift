@@ -13,7 +13,8 @@ private struct Model {
 }
 
 struct ModelTests {
-  @Test(arguments: seeds(40)) func randomBatchesMatchAModel(seed: UInt64) throws {
+  @Test(arguments: seeds(40)) func aTreeAndItsSnapshotsMatchAnInMemoryModelAfterRandomWriteBatches(seed: UInt64) throws
+  {
     var random = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()

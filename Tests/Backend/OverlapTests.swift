@@ -140,7 +140,7 @@ struct OverlapTests {
     try reopened.expectSound()
   }
 
-  @Test(arguments: [false, true]) func syncReturnsWhileOtherThreadsWaitForTheUpdate(takesTurns: Bool) throws {
+  @Test(arguments: [false, true]) func syncReturnsWhileCloseAndShrinkWaitForAnOpenUpdate(takesTurns: Bool) throws {
     let fixture = try SharedFixture()
     let database = try fixture.open { ($0.takesTurns, $0.savesAtClose) = (takesTurns, false) }
     try database.write(generations: 1...1)

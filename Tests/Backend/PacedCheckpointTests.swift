@@ -80,7 +80,7 @@ struct PacedCheckpointTests {
     #expect(try survivor() == 2)
   }
 
-  @Test func aHurriedCheckpointSyncsTheRestAtOnce() throws {
+  @Test func aCheckpointToldToStopPacingSyncsItsRemainingPagesAtOnce() throws {
     defer { database.close() }
     database.paceCheckpoints { _ in false }
     try write(1, keys: 0..<50)
@@ -89,7 +89,7 @@ struct PacedCheckpointTests {
     #expect(try survivor() == 1)
   }
 
-  @Test func sparseRegionsShareAStep() {
+  @Test func aCheckpointSyncsRegionsWithFewDirtyPagesInOneStep() {
     var regions = UnsyncedRegions(regionBytes: 1024)
     [UInt8](repeating: 0, count: 2048).withUnsafeBytes { bytes in
       let sparse = [0, 1, 15, 16].map { PageRun(offset: $0 * 1024, bytes: .init(rebasing: bytes[..<64])) }
@@ -103,7 +103,7 @@ struct PacedCheckpointTests {
   }
 
   /// The kernel reports a writeback error once and leaves the pages clean, so only the step that sees it can react.
-  @Test func anErrorOfAnEarlyStepFailsTheCheckpoint() throws {
+  @Test func aWritebackErrorInAnEarlySyncStepFailsTheCheckpoint() throws {
     defer { database.close() }
     try write(1, keys: 0..<50)
     try database.checkpoint()
@@ -119,7 +119,7 @@ struct PacedCheckpointTests {
     #expect(try survivor() == 1)
   }
 
-  @Test func regionsOfACheckpointWithoutSpaceStayUnsynced() throws {
+  @Test func pagesOfACheckpointThatHitAFullDiskAreSyncedByTheNextOne() throws {
     defer { database.close() }
     // More regions than one step spans.
     try write(1, keys: 0..<200)

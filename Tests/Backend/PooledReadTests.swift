@@ -52,7 +52,7 @@ struct PooledReadTests {
     }
   }
 
-  @Test func oneReaderServesOtherThreadsAfterAnError() throws {
+  @Test func aReadThatThrowsReturnsItsReaderToThePool() throws {
     let database = try open(readersMax: 1)
     #expect(throws: Failed.self) { try database.read { _ in throw Failed() } }
     let count = Guarded<UInt64?>(nil)

@@ -16,7 +16,7 @@ import Testing
     return try body()
   }
 
-  @Test func mappingAdviceFollowsTheFileSize() throws {
+  @Test func theMappingIsAdvisedAsRandomAccessOnlyWhileTheFileIsLarge() throws {
     try withLarge(12 << 20) {
       let directory = try TemporaryDirectory()
       func open() throws -> FilePageStore {
@@ -42,7 +42,7 @@ import Testing
     }
   }
 
-  @Test func aLargeFileGetsNoGuessedChildren() throws {
+  @Test func getsInALargeFileDoNotGuessChildPagesFromHints() throws {
     let database = try Patient(pageSize: 512).open()
     func guesses() throws -> Bool { try database.withSnapshot { $0.tree(TreeID(0)).pages(gets: 1).guesses } }
     #expect(try guesses())

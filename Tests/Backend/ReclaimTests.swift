@@ -121,7 +121,7 @@ struct ReclaimTests {
     #expect(database.statistics.pendingBytes == 0)
   }
 
-  @Test func bitmapAgreesWithASet() {
+  @Test func aBitmapHoldsTheSameMembersAsASetAfterRandomEdits() {
     var random = SeededGenerator(12)
     for size in [1, 63, 64, 65, 4095, 4096, 4097, 300_000] {
       var bitmap = Bitmap(count: size / 2)

@@ -26,7 +26,7 @@ struct RecordHintsTests {
     try keys.count { try view.value($0)?.starts(with: $0) != true }
   }
 
-  @Test func aGuessedLeafMustHaveThePrefixOfTheKey() throws {
+  @Test func aGetIgnoresAHintToALeafWithAnotherKeyPrefix() throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(1)
     try load(directory.file("db")).withSnapshot { (snapshot) throws in
@@ -38,7 +38,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aGuessVerifiesNoPage() throws {
+  @Test func aWrongHintMarksNoExtraPageAsVerified() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db")).close()
     var random = SeededGenerator(1)
@@ -57,7 +57,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func hintsSettleAlthoughTwoTreesHaveEqualKeys() throws {
+  @Test func lookupHintsStayStableWhenTwoTreesHoldTheSameKeys() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db"), trees: 2).withSnapshot { (snapshot) throws in
       let views = [snapshot.tree(TreeID(0)), snapshot.tree(TreeID(1))]

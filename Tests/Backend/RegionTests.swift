@@ -18,7 +18,7 @@ struct RegionTests {
 
   private func regions(_ pages: [PageID]?) -> Set<Int> { Set((pages ?? []).map { Int($0) / Self.region }) }
 
-  @Test func theEmptiestRegionIsFilledFirst() throws {
+  @Test func pagesAreAllocatedFromTheEmptiestRegionFirst() throws {
     var free = try full()
     for (region, count) in [(1, 100), (2, 300), (3, 10)] {
       for i in 0..<count { free.release(PageID(region * Self.region + i), count: 1) }
@@ -29,7 +29,7 @@ struct RegionTests {
     #expect(free.allocate(11) == nil && regions(free.allocate(10)) == [3])
   }
 
-  @Test func anAlreadyDirtyRegionIsFilledFirst() throws {
+  @Test func pageAllocationPrefersAnAlreadyDirtyRegionWithEnoughFreePages() throws {
     var free = try full()
     free.release(PageID(2 * Self.region), count: 100)
     #expect(regions(free.allocate(100)) == [2])

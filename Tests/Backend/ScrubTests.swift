@@ -149,7 +149,7 @@ struct ScrubTests {
     return damage
   }
 
-  @Test func unsyncedPagesAreComparedAfterTheirCheckpoint() throws {
+  @Test func aScrubDefersUnsyncedPagesUntilAfterTheirCheckpoint() throws {
     var random = SeededGenerator(7)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "deferred", options: options(pageSize: 512))
@@ -168,7 +168,7 @@ struct ScrubTests {
   }
 
   /// A small database under steady writes has no synced region when the scrub looks.
-  @Test func aRegionThatIsNeverSyncedIsComparedAnyway() throws {
+  @Test func aScrubEventuallyVerifiesARegionThatAlwaysHasUnsyncedWrites() throws {
     var options = options(pageSize: 512)
     options.regionBytes = 2 << 20
     let database = try Database(store: SimulatedPageStore(), path: "busy", options: options)

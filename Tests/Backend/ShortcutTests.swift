@@ -15,7 +15,7 @@ struct ShortcutTests {
   }
 
   @Test(arguments: KeyShape.allCases, seeds(2))
-  func putsAtRememberedPositionsMatchAModel(shape: KeyShape, seed: UInt64) throws {
+  func putsThatReuseALookupsPositionStoreTheRightEntries(shape: KeyShape, seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory)
     defer { database.close() }

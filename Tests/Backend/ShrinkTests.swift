@@ -112,7 +112,7 @@ struct ShrinkTests {
   }
 
   /// Both meta pages are valid for the shorter file, so recovery may use either.
-  @Test func eitherMetaPageRecoversTheShrunkFile() throws {
+  @Test func aShrunkFileIsRecoverableFromEitherMetaPage() throws {
     for slot in [0, 1] {
       let store = SimulatedPageStore(capacity: 64 << 20)
       let database = try Database(store: store, path: "both", options: options(pageSize: 4096))

@@ -12,7 +12,7 @@ struct SpillBudgetTests {
     return budget
   }
 
-  @Test func theLimitGrowsOnlyWhileEditsReturnToSpilledPages() {
+  @Test func theDirtyPageLimitGrowsOnlyWhileEditsRevisitSpilledPages() {
     var budget = SpillBudget(bytes: nil, pageSize: 4096, memory: 1 << 40)
     var fixed = SpillBudget(dirtyBytes: 32 << 20, pageSize: 4096)
     for (returns, limit) in [(0, 32), (5, 32), (500, 64), (0, 64), (500, 128)] {
@@ -25,7 +25,7 @@ struct SpillBudgetTests {
     }
   }
 
-  @Test func theDefaultFollowsTheMemoryLimitAndTheOptionOverridesIt() {
+  @Test func theDirtyPageLimitScalesWithAvailableMemoryUnlessAnOptionSetsIt() {
     #expect(grown().limit == 176 * mebibyte)
     #expect(grown(memory: 256 << 20).limit == 24 * mebibyte)
     #expect(900 * mebibyte..<1_000 * mebibyte ~= grown(bytes: 1 << 30, memory: 256 << 20).limit)
@@ -33,7 +33,7 @@ struct SpillBudgetTests {
     #expect(grown(bytes: .max).limit > 1 << 40)
   }
 
-  @Test func aSpillTakesAPartAndIsAwaitedOnlyIfItsValuesExceedTheTotal() {
+  @Test func aSpillWritesOnlySomePagesAndBlocksEditsOnlyIfOverTheMemoryBudget() {
     let budget = grown()
     #expect(budget.excess(treePages: budget.limit) == 6 * mebibyte && budget.excess(treePages: 100) == 0)
     #expect(budget.isExceeded(treePages: 1, valuePages: 7 * mebibyte))

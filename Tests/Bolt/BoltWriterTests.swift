@@ -90,7 +90,7 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
 }
 
 @Suite struct BoltWriterTests {
-  @Test func emptyBucketsAreEmptyLeaves() throws {
+  @Test func anEmptyBucketIsWrittenAsAnEmptyLeaf() throws {
     let nodes = try roundTrip([("b", []), ("c", pairs(1)), ("a", [])])
     #expect(nodes.map(\.count) == [0, 1, 0, 3])
     #expect(nodes.allSatisfy { $0.flags == 2 })
@@ -100,7 +100,7 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
     #expect(try roundTrip([]).count == 1)
   }
 
-  @Test func manyPairsNeedSeveralLevels() throws {
+  @Test func aLargeBucketIsWrittenAsAMultiLevelTreeWithoutOverflowPages() throws {
     let nodes = try roundTrip([("many", pairs(60_000)), ("few", pairs(3, valueSize: { _ in 0 }))])
     #expect(nodes.count { $0.flags == 1 } > 2)
     #expect(nodes.allSatisfy { $0.overflow == 0 })
@@ -108,23 +108,23 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
 
   /// A node holds four of these keys, so the counts end at every position of the last branch on three levels.
   @Test(arguments: Array(stride(from: 1, through: 220, by: 3)))
-  func everyBranchHasTwoChildren(count: Int) throws {
+  func everyBranchPageHasAtLeastTwoChildren(count: Int) throws {
     let nodes = try roundTrip([("key", pairs(count, keySize: 900))])
     #expect(nodes.contains { $0.flags == 1 } == (count > 4))
   }
 
-  @Test func largeValuesOverflow() throws {
+  @Test func largeValuesAreStoredInOverflowPages() throws {
     let sizes = [0, 4055, 4056, 4057, 1 << 20, 1, 8192, 3 << 20, 3 << 20, 2100]
     let nodes = try roundTrip([("key", pairs(sizes.count, valueSize: { sizes[$0] }))])
     #expect(nodes.contains { $0.overflow >= 768 })
   }
 
-  @Test func longKeysOverflowBranches() throws {
+  @Test func branchesWithLongKeysAreStoredInOverflowPages() throws {
     let nodes = try roundTrip([("key", pairs(30, keySize: 32768))])
     #expect(nodes.contains { $0.flags == 1 && $0.overflow > 0 })
   }
 
-  @Test func invalidInputIsRejected() throws {
+  @Test func invalidOrUnsortedKeysAndDuplicateBucketsAreRejected() throws {
     try withWriter { writer, _ in
       let none: [UInt8] = []
       #expect(throws: BoltError.self) { try writer.add(Array("a".utf8), none) }
@@ -137,7 +137,7 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
     }
   }
 
-  @Test func writeErrorIsReported() {
+  @Test func aFailedFileWriteIsReportedWithItsErrno() {
     #expect(throws: BoltError.io(operation: "write", code: EBADF)) { try BoltWriter(descriptor: -1).finish() }
   }
 }

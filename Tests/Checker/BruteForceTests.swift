@@ -32,11 +32,13 @@ import Testing
     }
   }
 
-  @Test func registerVerdictsMatchBruteForce() {
+  @Test func theCheckerAgreesWithBruteForceOnRegisterHistories() {
     compare(RegisterSpecification.self, "registers", histories: 4000, calls: 10)
   }
-  @Test func keyValueVerdictsMatchBruteForce() {
+  @Test func theCheckerAgreesWithBruteForceOnKeyValueHistories() {
     compare(TextSpecification<FewTexts>.self, "texts", histories: 4000, calls: 8)
   }
-  @Test func storeVerdictsMatchBruteForce() { compare(StoreSpecification.self, "stores", histories: 6000, calls: 8) }
+  @Test func theCheckerAgreesWithBruteForceOnMVCCStoreHistories() {
+    compare(StoreSpecification.self, "stores", histories: 6000, calls: 8)
+  }
 }

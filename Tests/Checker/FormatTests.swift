@@ -146,7 +146,7 @@ import Testing
 
   /// Histories with changed, dropped or duplicated bytes, or truncated ones, give a verdict or an error in bounded
   /// time. They never trap.
-  @Test func corruptHistoriesGiveAVerdictOrAnError() {
+  @Test func corruptHistoryFilesNeverCrashTheChecker() {
     let telling = Array("0123456789 {}[]\":-\\".utf8)
     var rejected = 0
     var judged = 0

@@ -22,7 +22,7 @@ import Testing
     (0..<count).map { "INFO  jepsen.util - 0 :invoke :write \($0)\nINFO  jepsen.util - 0 :ok :write \($0)\n" }.joined()
   }
 
-  @Test func exceedingALimitGivesTheVerdictUnknown() throws {
+  @Test func aLinearizabilityCheckOutOfTimeOrMemoryReportsUnknown() throws {
     #expect(try check(LimitTests.sequential(2000), Limits(seconds: 0)) == .unknown(.time))
     #expect(try check(LimitTests.sequential(2000), Limits(bytes: 1)) == .unknown(.memory))
     #expect(try check(LimitTests.sequential(2000)) == .linearizable)
@@ -34,7 +34,7 @@ import Testing
   }
 
   /// Twenty puts have no response, and the last eight took effect. Only later responses show which.
-  @Test func laterResponsesPlaceUnacknowledgedWrites() throws {
+  @Test func theCheckerInfersFromLaterResponsesWhichUnansweredPutsTookEffect() throws {
     var lines = ["{:history :needletail, :version 1}"]
     func put(_ key: Int, _ value: String, _ response: String) {
       lines.append("{:process 0, :time 0, :type :invoke, :f :put, :key \"\(key)\", :value \"\(value)\"}")

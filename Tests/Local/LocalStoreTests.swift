@@ -60,7 +60,7 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.database(.closed)) { try store.value("k") }
   }
 
-  @Test func openingNeedsAReplicaThatHasServed() throws {
+  @Test func openingALocalStoreFailsUntilItsReplicaHasStartedServing() throws {
     #expect(throws: unavailable) { try open() }
     let replica = try FakeReplica(directory)
     #expect(throws: unavailable) { try open() }
@@ -107,7 +107,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "again")
   }
 
-  @Test func theAvailableWordChangesAfterARestart() throws {
+  @Test func aRestartedReplicaPublishesANewAvailabilityValueInSharedMemory() throws {
     let (first, store) = (try servingReplica(), try open())
     let before = first.database.sharedStatus?.available
     first.database.close()
@@ -117,7 +117,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "first")
   }
 
-  @Test func denialLastsUntilTheReplicaServesAgain() throws {
+  @Test func localReadsFailWhileTheReplicaMarksItselfUnavailable() throws {
     let (replica, store) = (try servingReplica(), try open(limit: nil))
     replica.database.setSharedStatus(isAvailable: false, confirmedAt_ns: bootNanoseconds())
     #expect(throws: unavailable) { try store.value("k") }
@@ -127,7 +127,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "second")
   }
 
-  @Test func aNewDirectoryIsNoticedOnceTheStoreIsOld() throws {
+  @Test func readsReportAReplacedDataDirectoryOnceTheOldStoreIsStale() throws {
     let (old, store) = (try servingReplica(), try open(limit: nil))
     #expect(rename(directory, root.file("deleted")) == 0)
     let new = try servingReplica()
@@ -150,7 +150,7 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.unsupportedFormat(found: 2)) { try open() }
   }
 
-  @Test func aStoppedReaderRetainsAtMostOneCopy() throws {
+  @Test func aStalledReaderHoldsBackAtMostOneCopyOfTheLiveData() throws {
     let (replica, store) = (try servingReplica(), try open())
     let keys = (0..<200).map { "key \($0)" }
     func overwrite(_ generations: Range<Int>) throws {

@@ -49,7 +49,7 @@ import Testing
 
   /// A key deleted at or below the compaction leaves the graveyard. A key deleted again later stays, whichever rows are
   /// removed.
-  @Test func graveyardEntriesAreRemovedByTheirLatestDeletion() throws {
+  @Test func aKeyLeavesTheGraveyardOnlyWhenItsLatestDeletionIsCompacted() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])  // 2
     _ = try fixture.delete([1])  // 3
@@ -71,7 +71,7 @@ import Testing
   }
 
   /// The part of a removal that a crash undoes is repeated, and repeating it is harmless.
-  @Test(arguments: seeds(3)) func removalResumesAfterARestart(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func removalOfCompactedHistoryResumesAfterARestart(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     // One transaction that deletes much at the very revision of the compaction.
@@ -115,7 +115,7 @@ import Testing
 
   /// A store of the first release has removed the rows below its compacted revision, and records that it is done. The
   /// rows at that revision still hold the values that they replaced.
-  @Test func removalFreesReplacedValuesInAStoreOfTheFirstRelease() throws {
+  @Test func compactedValuesThatTheFirstReleaseKeptAreFreedAfterReopening() throws {
     let fixture = try Fixture()
     for i in 0..<100 { _ = try fixture.put([UInt8(i)], Bytes(repeating: 7, count: 20_000)) }
     let revision = try fixture.delete([0], [0]).revision

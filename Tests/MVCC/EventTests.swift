@@ -47,7 +47,7 @@ import Testing
 
   /// The previous value is found without scanning all changes of the revision. With so many keys, a scan would take
   /// minutes.
-  @Test func aRevisionMayChangeVeryManyKeysTwice() throws {
+  @Test func eventsHaveCorrectPreviousValuesWhenARevisionChangesManyKeysTwice() throws {
     let fixture = try Fixture()
     let count = 100_000
     let puts = TxnSpec(success: (0..<count).map { put("k\($0)", "v") })
@@ -61,7 +61,7 @@ import Testing
   }
 
   /// A window's limits never split a revision, and never prevent progress.
-  @Test func eventWindowsNeverSplitARevision() throws {
+  @Test func limitsOnABatchOfWatchEventsNeverSplitARevision() throws {
     let fixture = try Fixture()
     _ = try fixture.txn(TxnSpec(success: (0..<50).map { put("k\($0)", "v") }))
     _ = try fixture.put([1], [1])
@@ -80,7 +80,7 @@ import Testing
 
   /// A window stops at an oversized revision, which must be read in parts. The revisions before and after it are read
   /// normally.
-  @Test func aLargeRevisionEndsTheWindow() throws {
+  @Test func aBatchOfWatchEventsEndsBeforeAnOversizedRevision() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])
     _ = try fixture.txn(TxnSpec(success: (0..<50).map { put("k\($0)", "v") }))
@@ -99,7 +99,7 @@ import Testing
     #expect(try fixture.changes(spec).events.count == 1 && fixture.changes(spec).reached == 4)
   }
 
-  @Test func eventWindowsBelowTheCompactionAreRejected() throws {
+  @Test func readsOfWatchEventsBelowTheCompactedRevisionAreRejected() throws {
     let fixture = try Fixture()
     for i in 0..<6 { _ = try fixture.put([97], [UInt8(i)]) }
     _ = try fixture.compact(5)
@@ -112,7 +112,7 @@ import Testing
   }
 
   /// The values that the compacted revision replaced are removed. The values that it wrote belong to events, and stay.
-  @Test func removalLeavesTheEventsOfTheCompactedRevision() throws {
+  @Test func compactionKeepsTheEventsOfTheCompactedRevisionItself() throws {
     let fixture = try Fixture()
     for key in ["a", "b", "c"] {
       for _ in 0..<3 { _ = try fixture.put(Bytes(key.utf8), Bytes(repeating: 1, count: 9_000)) }
@@ -137,7 +137,9 @@ import Testing
   }
 
   /// The key's history ends in a tombstone, which a compaction at that revision removes.
-  @Test(arguments: [false, true]) func partsIncludeAPutThatItsRevisionDeleted(isPutAgain: Bool) throws {
+  @Test(arguments: [false, true]) func eventsReadInPartsIncludeAPutWhoseKeyTheSameRevisionDeleted(isPutAgain: Bool)
+    throws
+  {
     let fixture = try Fixture()
     let delete = TxnSpec(success: [.delete(DeleteSpec(key: Bytes("a".utf8), end: Bytes("c".utf8)))])
     _ = try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [put("a", "1"), put("b", "2")])), .txn(delete)]))
@@ -154,7 +156,7 @@ import Testing
   }
 
   /// A capture that exceeds its limit keeps nothing, and the next capture is complete again.
-  @Test func anOverflowedCaptureReturnsNoEventBlock() throws {
+  @Test func anEventBufferOverItsSizeLimitReturnsNoEventsAndThenRecovers() throws {
     let fixture = try Fixture()
     fixture.writer.capture?.free()
     fixture.writer.capture = EventCapture(bytesMax: 100)

@@ -50,7 +50,7 @@ extension Fixture {
   }
 
   /// Stores with the same commands and compaction have equal hashes, at any progress of removal and across a restart.
-  @Test func hashesDoNotDependOnThePaceOfRemoval() throws {
+  @Test func hashesDoNotDependOnHowMuchCompactedHistoryHasBeenRemoved() throws {
     let (slow, fast) = (try Fixture(), try Fixture())
     for fixture in [slow, fast] { try fill(fixture) }
     #expect(try slow.hash() == fast.hash() && slow.hash(30) == fast.hash(30))
@@ -117,7 +117,7 @@ extension Fixture {
     #expect(try hash { _ = try $0.raise(Alarm(.noSpace, member: 1)) } == 0, "alarms are no pairs")
   }
 
-  @Test func theHashOfEverythingCoversLeasesAndAlarms() throws {
+  @Test func theWholeStoreHashCoversLeasesAndAlarms() throws {
     func hash(_ change: (Fixture) throws -> Void) throws -> UInt32 {
       let fixture = try Fixture()
       try change(fixture)

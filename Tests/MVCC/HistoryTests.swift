@@ -15,7 +15,7 @@ import Testing
   }
 
   /// 60,000 versions of one key: any of them within 23 log rows (20-mvcc.md's bound for links of base 4).
-  @Test func deepHistoryIsReadInFewHops() throws {
+  @Test func readingAnOldVersionOfAKeyVisitsLogarithmicallyFewRows() throws {
     let fixture = try Fixture()
     let key = Bytes("counter".utf8)
     let versions = 60_000
@@ -39,7 +39,7 @@ import Testing
   }
 
   /// A lock key: created and deleted all day. Tombstones carry links too, or its past would be O(n).
-  @Test func deletedAndRecreatedKeysKeepTheirLinks() throws {
+  @Test func readingAnOldVersionOfAnOftenRecreatedKeyVisitsFewRows() throws {
     let fixture = try Fixture()
     let key = Bytes("lock".utf8)
     let rounds = 5_000
@@ -61,7 +61,7 @@ import Testing
     #expect(kv.version == 1 && kv.create == kv.mod && kv.create == Int64(2 * rounds + 2))
   }
 
-  @Test func deletingARangeKeepsEveryKeyReadableBefore() throws {
+  @Test func keysOfADeletedRangeStayReadableAtEarlierRevisions() throws {
     let fixture = try Fixture()
     let keys = (0..<3000).map { Bytes("k\(10_000 + $0)".utf8) }
     _ = try fixture.commit(keys.map { Fixture.put($0, $0 + Bytes(repeating: 1, count: 400), 0, false, false, false) })

@@ -96,7 +96,7 @@ extension Fixture {
   /// Some keys do not fit in a page together with the lease's ID. They are attached and detached under each version of
   /// the rules.
   @Test(arguments: [CommandRules.version1, .version2], [CommandRules.version1, .version2])
-  func revocationDeletesInOneRevisionInKeyOrder(attaching: CommandRules, detaching: CommandRules) throws {
+  func revokingALeaseDeletesItsKeysInOneRevisionInKeyOrder(attaching: CommandRules, detaching: CommandRules) throws {
     let fixture = try Fixture()
     fixture.writer.rules = attaching
     _ = try fixture.grant(9, ttl: 5)

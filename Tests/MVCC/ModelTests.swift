@@ -286,7 +286,7 @@ import Testing
   }
 
   @Test(arguments: [3, 40, 400], seeds(3))
-  func responsesMatchTheNaiveStore(keyCount: Int, seed: UInt64) throws {
+  func responsesToRandomRequestsMatchANaiveReferenceStore(keyCount: Int, seed: UInt64) throws {
     try run(seed: seed, keyCount: keyCount, operations: setting("NEEDLETAIL_OPS") ?? 8_000)
   }
 }

@@ -55,7 +55,7 @@ import Testing
   }
 
   /// The scan limit distinguishes a recount from a subtraction.
-  @Test func laterPagesDoNotCountAgain() throws {
+  @Test func laterPagesOfARangeReuseTheKeyCountInsteadOfRescanning() throws {
     let fixture = try Fixture()
     var revision: Int64 = 0
     for i in 0..<400 { revision = try fixture.put(key(i), [1]).revision }

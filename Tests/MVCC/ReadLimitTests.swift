@@ -63,7 +63,7 @@ import Testing
   }
 
   /// The results agree for any query, at any revision, and for any step size.
-  @Test(arguments: seeds(3)) func aStreamedRangeMatchesTheInlineRange(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aStreamedRangeReturnsTheSameResponseAsAnUnstreamedOne(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     try fill(fixture, &generator)
@@ -97,7 +97,7 @@ import Testing
   }
 
   /// These reads return little but scan much, so they must not run on a thread where other requests wait.
-  @Test func readsOverTheScanLimitAreNotServedInline() throws {
+  @Test func readsOverTheScanLimitAreRefusedOnTheEventLoopThread() throws {
     let fixture = try Fixture()
     for i in 0..<450 { _ = try fixture.put(Bytes("k\(i)".utf8), [1]) }
     for i in 0..<150 { _ = try fixture.delete(Bytes("k\(i)".utf8)) }

@@ -77,7 +77,7 @@ import Testing
   private struct Discarded: Error {}
 
   /// For any contents of an entry, reading, hashing, changing and compacting return a result or an error.
-  @Test(arguments: seeds(2)) func corruptEntriesNeverTrap(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func corruptEntriesNeverCrashReadsWritesHashingOrCompaction(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     for id in Int64(1)...3 { _ = try fixture.grant(id, ttl: 100) }

@@ -28,7 +28,7 @@ import Testing
     #expect(error.statusCode == code && error.message == text, sourceLocation: location)
   }
 
-  @Test func aTransactionIsOneRevisionInOrder() throws {
+  @Test func aTransactionAppliesItsOperationsInOrderAtOneRevision() throws {
     let fixture = try Fixture()
     let result = try fixture.txn(
       TxnSpec(success: [put("a", "1"), get("a"), put("b", "2"), delete("d"), .txn(TxnSpec(success: [put("c", "3")]))]))
@@ -43,7 +43,7 @@ import Testing
     #expect(idle.revision == 2 && idle.responses.first == .delete(WriteAnswer(revision: 2)))
   }
 
-  @Test func aKeyMayBePutAndThenDeletedByALaterSibling() throws {
+  @Test func aNestedTransactionMayDeleteAKeyThatAnEarlierOnePut() throws {
     let fixture = try Fixture()
     _ = try fixture.txn(
       TxnSpec(success: [.txn(TxnSpec(success: [put("a", "1")])), .txn(TxnSpec(success: [delete("a")]))]))
@@ -59,7 +59,7 @@ import Testing
     #expect(deleted.deleted == 2 && deleted.previous.map(\.key) == [[97], [98]])
   }
 
-  @Test func nestedConditionsSeeTheStoreBeforeTheTransaction() throws {
+  @Test func nestedComparesSeeTheStoreAsItWasBeforeTheOuterTransaction() throws {
     let fixture = try Fixture()
     let nested = TxnSpec(
       compares: [CompareSpec(key: [97], relation: 1)], success: [put("seen")], failure: [put("unseen")])

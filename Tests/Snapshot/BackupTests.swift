@@ -361,7 +361,7 @@ struct BackupTests {
   }
 
   /// No file descriptor is left to resume a partial file. The partial file must remain.
-  @Test func aPartialFileSurvivesAFailedResume() throws {
+  @Test func aPartialBackupFileIsKeptIfReopeningItToResumeFails() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("snapshot")
     let part = try AtomicFile(path)

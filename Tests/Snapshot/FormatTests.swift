@@ -41,7 +41,7 @@ struct FormatTests {
     #expect(found.digest.count == 32)
   }
 
-  @Test func theHeaderKeepsTheStoreInformation() throws {
+  @Test func theSnapshotHeaderPreservesIDsRevisionsRaftPositionAndMembership() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }

@@ -2,7 +2,7 @@
 import Testing
 
 @Suite struct AssertionTests {
-  @Test func assertionsAreEvaluated() {
+  @Test func theTestBuildHasAssertionsEnabled() {
     var isEvaluated = false
     func evaluate() -> Bool {
       isEvaluated = true

@@ -20,7 +20,7 @@ import Testing
     }
   }
 
-  @Test func messagesDoNotShortenAPause() throws {
+  @Test func postedMessagesDoNotWakeAPausedWorkerEarly() throws {
     let worker = Worker<Int>("pausing")
     let taken = Guarded([Int]())
     let pause_ns: UInt64 = 50_000_000
@@ -37,7 +37,7 @@ import Testing
     #expect(taken.withLock { $0 } == Array(0..<10))
   }
 
-  @Test func aStopEndsAPause() throws {
+  @Test func stoppingAWorkerInterruptsItsPause() throws {
     let worker = Worker<Never>("pausing")
     let wasLong = Guarded(true)
     try worker.start {

@@ -62,7 +62,7 @@ import Testing
   }
 
   /// A log without new records still gets a closing mark, so the next start need not search for more.
-  @Test func closingWithoutAWriteStillWritesTheClosingMark() throws {
+  @Test func closingALogWithoutNewRecordsStillMarksItAsCleanlyClosed() throws {
     let device = SimulatedLogDevice()
     for _ in 0..<3 { try WAL.open(device: device, options: smallOptions()) { _ in }.close() }
     let last = try #require(device.fileNames.last { $0.hasSuffix(".wal") })
@@ -74,7 +74,7 @@ import Testing
   }
 
   /// The search for groups after a corrupt place skips holes, but never a group.
-  @Test func aFileHoleDoesNotHideALostGroup() throws {
+  @Test func aSyncedWALGroupLostToAFileHoleIsReportedAsCorruption() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     for length in [1 << 20, 3 << 20] {

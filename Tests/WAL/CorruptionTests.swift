@@ -164,7 +164,7 @@ import Testing
 
   /// After a clean stop, recovery skips the empty rest of the last segment. After a crash it reads the rest, unless
   /// that is a hole.
-  @Test func recoverySkipsTheEmptyTailAfterACleanCloseOrInAHole() throws {
+  @Test func recoverySkipsASegmentsEmptyTailAfterACleanCloseOrIfItIsSparse() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     options.groupSize = 8 << 10

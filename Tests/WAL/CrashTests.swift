@@ -98,12 +98,12 @@ import Testing
   }
 
   /// Several incarnations in a row, with random crashes between them.
-  @Test func manyLivesWithRandomCrashesKeepAcknowledgedRecords() throws {
+  @Test func acknowledgedRecordsSurviveRepeatedRandomCrashesAndRestarts() throws {
     for seed in seeds(30) { try live(seed) }
   }
 
   private func live(_ seed: UInt64) throws {
-    let hint = "replay: NEEDLETAIL_SEED=\(seed) swift test --filter manyLives"
+    let hint = "replay: NEEDLETAIL_SEED=\(seed) swift test --filter RepeatedRandomCrashes"
     let random = SharedRandom(seed)
     var device = SimulatedLogDevice(maximumInFlight: 1 + random.below(5))
     var model = Model()

@@ -15,11 +15,13 @@ struct DurableWriteTests {
     #expect(lseek(fileno(file), 0, SEEK_END) == fileSize)
   }
 
-  @Test(arguments: [-EAGAIN, -EINTR, -ECANCELED, 0, 99]) func aWriteThatTheRingGaveUpIsRepeated(outcome: Int32) throws {
+  @Test(arguments: [-EAGAIN, -EINTR, -ECANCELED, 0, 99]) func aWriteThatIOUringLeftUnfinishedIsRetried(outcome: Int32)
+    throws
+  {
     try check(afterRing: outcome, result: 100, fileSize: 120)
   }
 
-  @Test(arguments: [100, -EIO, -ENOSPC]) func aCompleteOrFailedWriteIsNotRepeated(outcome: Int32) throws {
+  @Test(arguments: [100, -EIO, -ENOSPC]) func aWriteThatIOUringCompletedOrFailedIsNotRetried(outcome: Int32) throws {
     try check(afterRing: outcome, result: Int(outcome), fileSize: 0)
   }
 }

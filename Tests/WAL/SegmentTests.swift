@@ -21,7 +21,7 @@ import Testing
 
   /// A log that is written and recycled continuously fills spare segments only at the start. It leaves the first
   /// segment, whose blocks were only reserved, as soon as a filled one exists.
-  @Test func aSteadilyRecycledLogFillsNoNewSpareSegments() throws {
+  @Test func aSteadilyRecycledLogStopsPreallocatingNewSegments() throws {
     let device = SimulatedLogDevice()
     device.records = true
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
@@ -156,7 +156,7 @@ import Testing
     #expect(try replay(device, smallOptions()).log.entries == entries)
   }
 
-  @Test func invalidOptionsAreRejected() throws {
+  @Test func openRejectsInvalidSegmentAndGroupOptions() throws {
     func options(_ change: (inout WALOptions) -> Void) -> WALOptions {
       var options = smallOptions()
       change(&options)
@@ -189,7 +189,7 @@ import Testing
     #expect(try replay(device, options).report.last.index == index)
   }
 
-  @Test func errorDescriptionsStateTheCause() {
+  @Test func walErrorDescriptionsStateTheCause() {
     #expect(
       "\(WALError.system(operation: "fsync", file: "a.wal", code: 5))".contains("fsync of a.wal failed: Input/output"))
     #expect("\(WALError.noSpace(operation: "reserve", file: "b"))".contains("no space"))
@@ -208,7 +208,7 @@ import Testing
     }
   }
 
-  @Test func termRunsFollowAppendsTruncationsAndSnapshots() {
+  @Test func theTermOfEachIndexIsTrackedAcrossAppendsTruncationsAndSnapshots() {
     var runs = TermRuns(floor: LogMark(index: 10, term: 3))
     #expect(runs.last == LogMark(index: 10, term: 3) && runs.accepts(11) && !runs.accepts(12) && !runs.accepts(0))
     for index in 11...20 as ClosedRange<UInt64> { runs.append(LogMark(index: index, term: index < 15 ? 3 : 5)) }

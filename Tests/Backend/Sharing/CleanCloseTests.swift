@@ -24,35 +24,36 @@ struct CleanCloseTests {
     range = try fixture.rangeOfNextWrite()
   }
 
-  @Test func aCleanCloseKeepsTheTransactionRange() throws {
+  @Test func reopeningAfterACleanCloseSkipsNoTransactionNumbers() throws {
     for _ in 0..<3 { #expect(try fixture.rangeOfNextWrite() == range) }
     #expect(try fixture.turnTaker().generation == 1)
     let pin = try Pinned(fixture.reader())
     #expect(try fixture.rangeOfNextWrite() == range && pin.generation == 1)
   }
 
-  @Test(arguments: [true, false]) func aCrashBeginsANewTransactionRange(takesTurns: Bool) throws {
+  @Test(arguments: [true, false]) func reopeningAfterACrashSkipsToANewRangeOfTransactionNumbers(takesTurns: Bool) throws
+  {
     let database = try fixture.open { $0.takesTurns = takesTurns }
     try database.write(generations: 2...2)
     #expect(database.lives == range + (takesTurns ? 0 : 1))
     #expect(try fixture.copy().rangeOfNextWrite() == database.lives + 1)
   }
 
-  @Test func onlyTheLastParticipantMarksTheFileAsClean() throws {
+  @Test func onlyTheLastHandleToCloseMarksTheFileAsCleanlyClosed() throws {
     let reader = try fixture.reader()
     #expect(try fixture.rangeOfNextWrite() == range)
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
     reader.close()
   }
 
-  @Test(arguments: 0...1) func anInvalidMetaPageBeginsANewTransactionRange(slot: Int) throws {
+  @Test(arguments: 0...1) func anInvalidMetaPageForcesANewRangeOfTransactionNumbers(slot: Int) throws {
     var bytes = try fixture.bytes
     bytes[4096 * slot + 100] ^= 1
     try Data(bytes).write(to: URL(filePath: fixture.path))
     #expect(try fixture.rangeOfNextWrite() == range + 1)
   }
 
-  @Test func aWriteAfterTheExitHandlerClearsTheMarkFirst() throws {
+  @Test func aWriteAfterTheExitHandlerFirstClearsTheCleanCloseMark() throws {
     let database = try fixture.turnTaker()
     try database.write(generations: 2...2)
     #expect(database.saveAtExit() == nil)
@@ -62,7 +63,7 @@ struct CleanCloseTests {
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
   }
 
-  @Test func anExitBesideAnotherParticipantKeepsTheRange() throws {
+  @Test func aWritersExitWhileAReaderIsOpenKeepsTheRangeOfTransactionNumbers() throws {
     let (database, reader) = (try fixture.turnTaker(), try fixture.reader())
     database.turns?.background.stop()
     try database.write(generations: 2...2)
@@ -72,7 +73,7 @@ struct CleanCloseTests {
     reader.close()
   }
 
-  @Test func anExitInsideAnUpdateSavesEarlierUpdatesWithoutTheMark() throws {
+  @Test func anExitInsideAnUpdateSavesEarlierUpdatesButIsNotACleanClose() throws {
     let database = try fixture.turnTaker()
     try database.write(generations: 2...2)
     let open = try database.beginWrite()

@@ -28,7 +28,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 1)
   }
 
-  @Test func theNextWriterExportsTheCheckpointOfAWriterKilledAfterItsSync() throws {
+  @Test func theNextWriterShowsReadersTheUpdateOfAWriterKilledAfterItsSync() throws {
     try writer.write(generations: 2...2, syncs: true)
     _ = try writer.checkpointer.write(try #require(try writer.begin())) { false }
     writer.close()
@@ -39,7 +39,7 @@ struct DeferredExportTests {
     #expect(try old.generation == 1)
   }
 
-  @Test func thePreviousExportStaysReadableUntilTheSync() throws {
+  @Test func readersSeeThePreviousCommitUntilDurableUpdatesAreSynced() throws {
     try writer.write(generations: 2...2)
     try writer.write(generations: 3...8, syncs: true)
     #expect(try reader.generation == 2)
@@ -47,7 +47,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 8)
   }
 
-  @Test func aCheckpointExportsItsOwnSnapshotAndLayout() throws {
+  @Test func aCheckpointShowsReadersOnlyTheUpdatesAndLayoutThatItSynced() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...4, syncs: true)
@@ -59,7 +59,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 4 && reader.tree(named: "long") != nil && memory.exported.firstWide != nil)
   }
 
-  @Test func aCheckpointDoesNotReplaceANewerExport() throws {
+  @Test func aFinishingCheckpointDoesNotHideANewerCommitFromReaders() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...3)
@@ -67,7 +67,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 3)
   }
 
-  @Test func aSyncThatIsRetriedAfterAFullDiskExports() throws {
+  @Test func aSyncRetriedAfterAFullDiskMakesItsUpdateVisibleToReaders() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     writer.withWriter { writer.abandon(work, after: .noSpace(bytes: 512), &$0) }
@@ -76,7 +76,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 2)
   }
 
-  @Test func anAsyncUpdateIsExportedAfterItsSync() async throws {
+  @Test func aDurableAsyncUpdateIsVisibleToReadersOnlyAfterItsSync() async throws {
     let seen = Guarded<[Bool]>([])
     writer.observeSyncs { [reader] _, _ in seen.withLock { $0.append(reader.tree(named: "new") != nil) } }
     try await writer.updateAsync(.durable) { _ = try $0.tree("new") }

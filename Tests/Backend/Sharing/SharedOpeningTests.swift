@@ -49,7 +49,7 @@ struct SharedOpeningTests {
     #expect(try reader.generation == 2)
   }
 
-  @Test func theLastWriterRestoresTheFormat() throws {
+  @Test func theLastWriterToCloseRestoresTheUnsharedFileFormat() throws {
     let writer = try fixture.writer()
     #expect(try fixture.formats == [3, 3])
     writer.close()
@@ -91,7 +91,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func theHoldForEarlierReleasesEndsWhenTheReaderReadsAgain() throws {
+  @Test func pagesKeptForOldVersionReadersAreReleasedOnceTheReaderReadsAgain() throws {
     let reader = try fixture.reader()
     let writer = try fixture.writer()
     try writer.write(generations: 2...2)
@@ -121,7 +121,9 @@ struct SharedOpeningTests {
     #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
   }
 
-  @Test(arguments: [false, true]) func anUnsharedOpenReportsAReplacement(readOnly: Bool) throws {
+  @Test(arguments: [false, true]) func anUnsharedOpenOfANewFileTellsOldReadersThatTheirFileWasReplaced(readOnly: Bool)
+    throws
+  {
     let reader = try fixture.reader()
     try Database.open(fixture.path + ".next").write(generations: 7...7)
     #expect(rename(fixture.path, fixture.path + ".old") == 0 && rename(fixture.path + ".next", fixture.path) == 0)
@@ -139,7 +141,7 @@ struct SharedOpeningTests {
   }
 
   /// The last participant leaves while the opener waits for the `flock`. An unshared writer could have come in between.
-  @Test func anOpenerDoesNotJoinParticipantsThatHaveLeft() throws {
+  @Test func anOpenThatRacesWithTheLastCloseReinitializesTheSharedMemory() throws {
     let leaving = try fixture.reader()
     let lock = try #require(leaving.readers.participant?.databaseLock)
     try lock.takeFlock(.exclusive)
@@ -154,7 +156,7 @@ struct SharedOpeningTests {
     #expect(joined?.readers.participant?.memory[.nonce].relaxed != nonce)
   }
 
-  @Test func aReadOnlyOpenJoinsReaders() throws {
+  @Test func aReadOnlyOpenBesideSharedReadersSeesLaterCommits() throws {
     let readers = try [fixture.reader(), fixture.open { $0.readOnly = true }]
     try fixture.writer().write(generations: 2...2)
     #expect(try readers.map { try $0.generation } == [2, 2])
@@ -174,7 +176,7 @@ struct SharedOpeningTests {
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_size == 15)
   }
 
-  @Test func anImpossibleLayoutIsNotAdopted() throws {
+  @Test func aWriterIgnoresAnImpossibleFileLayoutInSharedMemory() throws {
     let reader = try fixture.reader()
     let memory = try #require(reader.readers.participant?.memory)
     (memory.descriptor(of: memory[.current].relaxed).words + 3).relaxed = 1000
@@ -205,7 +207,7 @@ struct SharedOpeningTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test func theSharedFileHasTheDatabasesPermissions() throws {
+  @Test func theSharedMemoryFileGetsItsPermissionsFromTheDatabaseFile() throws {
     var status = stat()
     #expect(chmod(fixture.path, 0o664) == 0)
     try fixture.writer().close()

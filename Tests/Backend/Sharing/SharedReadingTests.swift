@@ -11,7 +11,7 @@ struct SharedReadingTests {
 
   init() throws { fixture = try SharedFixture() }
 
-  @Test func aPinKeepsItsSnapshot() throws {
+  @Test func aPinnedSnapshotIsUnchangedByLaterCommitsAndItsReaderIsReported() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.open { $0.readOnly = true }
@@ -31,7 +31,7 @@ struct SharedReadingTests {
     #expect(report.readers.map(\.transactions) == [[held.transaction]] && report.readers[0].heldBytes == held.heldBytes)
   }
 
-  @Test func readersFollowTreeNames() throws {
+  @Test func aSharedReaderSeesTheTreesThatTheWriterCreatesAndDrops() throws {
     let writer = try fixture.writer()
     let database = try fixture.reader()
     var reader = try database.reader()
@@ -43,7 +43,7 @@ struct SharedReadingTests {
     }
   }
 
-  @Test func readersBesideAWriterSeeWholeGenerations() throws {
+  @Test func readersBesideAWriterNeverSeeAPartialCommit() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.reader()
@@ -63,7 +63,7 @@ struct SharedReadingTests {
     #expect(count == 0)
   }
 
-  @Test func deadReadersLeaveTheFileNoLarger() throws {
+  @Test func pinsOfDeadReadersDoNotGrowTheFile() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...10)
     let size = writer.statistics.fileBytes
@@ -77,7 +77,7 @@ struct SharedReadingTests {
     #expect(writer.readersHoldingBack == [])
   }
 
-  @Test func anUnsavedSnapshotSurvivesRestarts() throws {
+  @Test func aPinnedSnapshotOfUnsyncedCommitsSurvivesWriterCrashes() throws {
     var writer = try fixture.writer(crashes: true)
     try writer.write(generations: 1...1)
     try writer.sync()
@@ -100,7 +100,7 @@ struct SharedReadingTests {
     #expect(try writer.check().isClean)
   }
 
-  @Test func restartsUnderChangingPinsLeaveUnusedPagesFree() throws {
+  @Test func writerCrashesWhileReadersPinSnapshotsDoNotGrowTheFile() throws {
     var writer = try fixture.writer(crashes: true)
     let reader = try fixture.reader()
     try writer.write(generations: 1...1)
@@ -115,7 +115,7 @@ struct SharedReadingTests {
   }
 
   /// The value spans the place where the checkpoint's layout has bitmap pages.
-  @Test func anUnsavedLongValueSurvivesARestart() throws {
+  @Test func aPinnedUnsyncedLongValueStaysReadableAfterAWriterCrash() throws {
     var writer = try fixture.writer(crashes: true)
     let value = [UInt8](repeating: 7, count: 5_000_000)
     try writer.write { try $0.put($0.openTree("long"), [1], value) }
@@ -179,7 +179,7 @@ struct SharedReadingTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test(arguments: seeds(3)) func aCorruptDescriptorIsAnErrorOrASnapshot(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aCorruptSnapshotDescriptorInSharedMemoryNeverCrashesAReader(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)

@@ -11,7 +11,9 @@ struct SharingModelTests {
   typealias Model = SharingModel
 
   @Test(arguments: Model.Scenario.all, Model.Ordering.allCases)
-  func sharingInvariantsHoldInEveryInterleaving(scenario: Model.Scenario, ordering: Model.Ordering) throws {
+  func theFileSharingProtocolKeepsItsInvariantsInEveryInterleaving(scenario: Model.Scenario, ordering: Model.Ordering)
+    throws
+  {
     let result = SharingExplorer(scenario, ordering)
     try #require(result.violation == nil, "\(result.trace)")
     #expect(scenario.reaches.subtracting(result.events) == [], "not reached in \(result.states) states")
@@ -27,7 +29,9 @@ struct SharingModelTests {
     (.alwaysResumed, .returningWriter),
   ]
 
-  @Test(arguments: mutants) func everySharingMutantViolatesAnInvariant(mutant: Model.Mutant, scenario: Model.Scenario) {
+  @Test(arguments: mutants) func theModelCheckerFindsEveryBugInjectedIntoTheSharingProtocol(
+    mutant: Model.Mutant, scenario: Model.Scenario
+  ) {
     for ordering in Model.Ordering.allCases {
       let result = SharingExplorer(scenario, ordering, mutant: mutant)
       #expect(result.violation != nil, "\(mutant) survives with \(ordering) buffers")
@@ -36,7 +40,7 @@ struct SharingModelTests {
   }
 
   /// Also shows that per-location buffers allow more than FIFO buffers do.
-  @Test func onlyWeakOrderingNeedsTheReleaseStore() {
+  @Test func publishingASnapshotNeedsAReleaseStoreOnlyUnderWeakMemoryOrdering() {
     #expect(SharingExplorer(.commits, .fifo, mutant: .relaxedPublication).violation == nil)
     let result = SharingExplorer(.commits, .perLocation, mutant: .relaxedPublication)
     #expect(result.violation == .tornDescriptor)

@@ -3,13 +3,17 @@
 import Testing
 
 struct StatusModelTests {
-  @Test(arguments: [false, true]) func statusGuaranteesHoldInEveryInterleaving(reachesUpstream: Bool) {
+  @Test(arguments: [false, true]) func theSharedReplicaStatusKeepsItsGuaranteesInEveryInterleaving(
+    reachesUpstream: Bool
+  ) {
     let model = StatusModel(reachesUpstream: reachesUpstream)
     #expect(model.violations == [])
     #expect(model.hasRetried && model.revisions == (reachesUpstream ? [1, 2, 3, 4] : [1, 2, 3]))
   }
 
-  @Test(arguments: StatusModel.Mutant.allCases) func everyStatusMutantViolatesAGuarantee(mutant: StatusModel.Mutant) {
+  @Test(arguments: StatusModel.Mutant.allCases) func theModelCheckerFindsEveryBugInjectedIntoTheReplicaStatusProtocol(
+    mutant: StatusModel.Mutant
+  ) {
     #expect([false, true].contains { !StatusModel(reachesUpstream: $0, mutant: mutant).violations.isEmpty })
   }
 }

@@ -18,7 +18,7 @@ extension Database {
 }
 
 @Suite struct TurnTests {
-  @Test func writersAlternateWithoutRestarts() throws {
+  @Test func alternatingWritersCommitConsecutiveTransactionsThatAllOfThemSee() throws {
     let fixture = try SharedFixture()
     let writers = try (0..<3).map { _ in try fixture.turnTaker() }
     try writers[0].commit(generation: 0)
@@ -34,7 +34,7 @@ extension Database {
   }
 
   /// A small tree's root keeps returning to the same few pages.
-  @Test(arguments: seeds(2)) func smallUpdatesSeeOtherWritersPages(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func aWriterSeesOtherWritersCommitsEvenWhenTheyReuseTheSamePages(seed: UInt64) throws {
     var random = SimulatedRandom(seed)
     let fixture = try SharedFixture()
     let writers = try (0..<3).map { _ in try fixture.turnTaker() }
@@ -54,7 +54,7 @@ extension Database {
     }
   }
 
-  @Test func openingAndReadingChangeNothing() throws {
+  @Test func aWriterThatOnlyOpensReadsAndSyncsLeavesTheFileUnchanged() throws {
     let fixture = try SharedFixture()
     try fixture.open().write(generations: 1...1)
     let before = try fixture.bytes
@@ -66,7 +66,7 @@ extension Database {
   }
 
   /// Turns end cleanly, by an abort, and by a crash. Now and then a writer that does not take turns comes in between.
-  @Test(arguments: seeds(6)) func snapshotsSurviveRandomTurns(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func pinnedSnapshotsSurviveAlternatingWritersThatCommitAbortOrCrash(seed: UInt64) throws {
     var random = SimulatedRandom(seed)
     let fixture = try SharedFixture()
     var writers = try (0..<3).map { _ in try fixture.turnTaker(crashes: true) }
@@ -95,7 +95,7 @@ extension Database {
   }
 
   /// A restart would hold back every used page at each turn, because some reader always has an older snapshot.
-  @Test func shortReadersDoNotGrowTheFile() throws {
+  @Test func shortLivedReadersDoNotGrowTheFileWhileWritersAlternate() throws {
     let fixture = try SharedFixture()
     let (writers, reader) = (try (0..<2).map { _ in try fixture.turnTaker() }, try fixture.reader())
     var (pins, sizes) = ([Pinned](), Set<UInt64>())
@@ -107,7 +107,7 @@ extension Database {
     #expect(sizes.count == 1)
   }
 
-  @Test func requestingTheTurnSyncsAnotherWritersUpdates() throws {
+  @Test func takingOverTheWriteLockSyncsThePreviousWritersUpdates() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     try first.write(generations: 1...3)
@@ -118,7 +118,7 @@ extension Database {
     #expect(try fixture.open().generation == 3)
   }
 
-  @Test func aSyncCoversAWriterThatIdlesInItsNextUpdate() throws {
+  @Test func aSyncSavesTheCommitsOfAnotherWriterThatIdlesInAnOpenUpdate() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     for generation in 1...3 as ClosedRange<UInt8> {
@@ -133,7 +133,7 @@ extension Database {
     #expect(!first.hasTurn)
   }
 
-  @Test func aSyncFailsWhileAnotherWritersVisibleUpdatesAreLost() throws {
+  @Test func aSyncFailsWhileAFailedWritersVisibleUpdatesCannotBeMadeDurable() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     first.turns?.background.stop()
@@ -148,7 +148,7 @@ extension Database {
     first.close()
   }
 
-  @Test func aSyncReturnsWhileAnotherThreadWaitsForTheTurn() throws {
+  @Test func aSyncReturnsWhileAnotherThreadWaitsForTheWriteLock() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     try first.write(generations: 1...1)
@@ -173,7 +173,7 @@ extension Database {
     #expect(try fixture.generationAfterKill == 1)
   }
 
-  @Test func aWaitForTheTurnThatWouldDeadlockIsAnError() throws {
+  @Test func aWaitForTheWriteLockThatWouldDeadlockIsAnError() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     let open = try first.beginWrite()
