@@ -37,52 +37,56 @@ struct ResultIdentityTests {
     (#""conditions": {"under": "nice"}"#, #""conditions": {}"#),
   ]
 
-  @Test(arguments: differences) func onlyEqualSettingsGiveRepetitions(one: String, other: String) throws {
+  @Test(arguments: differences) func benchmarkRunsArePooledAsRepetitionsOnlyIfTheirSettingsAreEqual(
+    one: String, other: String
+  ) throws {
     #expect(try analysis(run(one), run(one)).repetitions == [10])
     #expect(try analysis(run(one), run(other)).repetitions == [5, 5])
   }
 
-  @Test(arguments: differences) func aFieldThatAnOldFileLacksSeparatesNothing(one: String, _: String) throws {
+  @Test(arguments: differences) func resultsThatLackASettingArePooledWithResultsThatRecordIt(one: String, _: String)
+    throws
+  {
     #expect(try analysis(run(""), run(one)).repetitions == [10])
   }
 
-  @Test func anOldFileHasTheFileSystemOfItsHeader() throws {
+  @Test func aResultWithoutAFileSystemTakesTheOneInItsRunsHeader() throws {
     let found = try analysis(run("", header: #""filesystem": "ext4""#), run(#""filesystem": "tmpfs""#))
     #expect(found.configurations == ["a (ext4)", "a (tmpfs)"])
   }
 
-  @Test func anOldSizeOfRocksDBIsIgnored() {
+  @Test func theRocksDBFileSizeInAnOldFormatResultIsIgnored() {
     #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0]) == nil)
     #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0, "conditions": ["thin": "1"]]) == 9)
     #expect(Metric.size.value(["engine": "lmdb", "file_bytes": 9.0]) == 9)
   }
 
-  @Test func loadsOfDifferentDurationsShareAConfiguration() throws {
+  @Test func workloadsOfDifferentDurationsAreReportedUnderOneConfiguration() throws {
     let found = try analysis(run(#""conditions": {"seconds": "1"}"#, #""test": "put", "conditions": {"seconds": "2"}"#))
     #expect(found.configurations == ["a"])
   }
 }
 
 struct SummaryTests {
-  @Test func latencyDecidesAtAFixedRate() throws {
+  @Test func fixedRateResultsAreRankedByMedianLatency() throws {
     let open = #""loop": "open", "target_per_s": 300"#
     let text = try analysis(run(open, open + #", "label": "b", "p50_ns": 113000000"#)).summary(withRankings: false)
     #expect(text.contains("median latency relative to a") && text.contains("39×  slower than a, sure"))
   }
 
-  @Test func throughputDecidesInAClosedLoopAndTheHeaderNamesTheBaseline() throws {
+  @Test func closedLoopResultsAreRankedByThroughputRelativeToTheFirstLabel() throws {
     let found = try analysis(run("", #""label": "b", "ops_per_s": 101"#, header: #""labels": ["b", "a"]"#))
     let text = found.summary(withRankings: false)
     #expect(text.contains("throughput relative to b") && text.contains("3×  fastest"))
   }
 
-  @Test func aServerThatFindsNothingIsNotRanked() throws {
+  @Test func aServerWhoseReadsAllMissCannotWinTheRanking() throws {
     let found = try analysis(run("", #""label": "empty", "ops_per_s": 900, "misses": 2000"#))
     #expect(found.first?.winner == "a" && found.summary(withRankings: false).contains("100 % misses"))
   }
 
   @Test(arguments: [(#""test": "get""#, false), (#""test": "put""#, true), (#""cache": "cold""#, true)])
-  func tmpfsCausesAWarningOnlyIfTheDiskMatters(load: String, warns: Bool) throws {
+  func theSummaryWarnsOfTmpfsOnlyForWritesOrColdCacheReads(load: String, warns: Bool) throws {
     #expect(
       try analysis(run(load + #", "filesystem": "tmpfs""#)).summary(withRankings: false).contains("tmpfs") == warns)
   }
@@ -95,7 +99,8 @@ struct GateTests {
   }
 
   @Test(arguments: [(true, true, 0), (true, false, 2), (false, false, 0)])
-  func missingResultsFailTheGateOnlyForAnUnfinishedRun(marksEnd: Bool, finished: Bool, code: Int) throws {
+  func missingResultsFailTheRegressionCheckOnlyIfTheirRunIsUnfinished(marksEnd: Bool, finished: Bool, code: Int) throws
+  {
     let (whole, part) = (
       try run("", #""test": "count""#), try run("", header: #""marks_end": \#(marksEnd)"#, finished: finished)
     )
@@ -105,7 +110,7 @@ struct GateTests {
   }
 
   @Test(arguments: [#""errors": 1"#, #""misses": 1"#, #""saturated": true"#, #""requests": 0"#])
-  func onlyANewFailureIsARegression(failure: String) throws {
+  func aFailedWorkloadIsARegressionOnlyIfItPassedInTheBaseline(failure: String) throws {
     #expect(try compare(run(""), run(failure)).code == 1)
     #expect(try compare(run(failure), run(failure)).code == 0)
     #expect(try compare(run(""), run("", failure)).code == 0)
@@ -122,7 +127,7 @@ struct SignificanceTests {
     #expect(holm([0.25, 0.0625, 0.1875]) == [0.375, 0.1875, 0.375])
   }
 
-  @Test func pairingCancelsADisturbanceOfBothSides() throws {
+  @Test func aPairedTTestDetectsADifferenceDespiteNoiseCommonToBothRuns() throws {
     let old = [100.0, 50, 200, 70, 140]
     let chances = try [true, false].map {
       try #require(Difference(old: old, new: old.map { $0 * 1.1 }, isPaired: $0, ratio: 1.1, interval: 1...2)).p

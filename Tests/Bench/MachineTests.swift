@@ -8,18 +8,18 @@ struct MachineTests {
     Pinning(clientThreads: threads, processors: Array(0..<cpus)) { core($0).map { "core \($0)" } }?.description
   }
 
-  @Test func theClientSharesNoCoreWithAServer() {
+  @Test func cpuPinningPutsTheClientAndTheServersOnDifferentCores() {
     #expect(pinning(cpus: 8, threads: 1) { $0 % 4 } == "servers on 0,1,2,4,5,6, client on 3,7")
     #expect(pinning(cpus: 8, threads: 1) { $0 / 2 } == "servers on 0,1,2,3,4,5, client on 6,7")
     #expect(pinning(cpus: 8, threads: 3) { $0 % 4 } == "servers on 0,1,4,5, client on 2,3,6,7")
   }
 
-  @Test func theServersKeepHalfOfTheCores() {
+  @Test func cpuPinningLeavesTheServersAtLeastHalfOfTheCores() {
     #expect(pinning(cpus: 6, threads: 9) { $0 % 3 } == "servers on 0,1,3,4, client on 2,5")
     #expect(pinning(cpus: 4, threads: 9) { _ in nil } == "servers on 0,1, client on 2,3")
   }
 
-  @Test func theCPUsOfAnOnlyCoreAreDivided() {
+  @Test func cpuPinningSplitsASingleCoresHyperthreadsBetweenClientAndServers() {
     #expect(pinning(cpus: 2, threads: 1) { _ in 0 } == "servers on 0, client on 1")
     #expect(pinning(cpus: 1, threads: 1) { _ in 0 } == nil)
   }
@@ -31,7 +31,7 @@ struct MachineTests {
     #expect(!CPUTime.isKernelThread(stat: "92 (short) S"))
   }
 
-  @Test func hugePagesCountOnceAndOnlyForTheirStore() {
+  @Test func hugePageUsageCountsOnlyTheStoresFilesAndNoDuplicateMappings() {
     let mappings = [
       ("r--s", "/my data/a/tree", 4096), ("r--s", "/my data/a/tree", 2048), ("rw-s", "/my data/a/tree", 2048),
       ("r--s", "/my data/ab/tree", 8192), ("r-xp", "/usr/bin/program", 65536),

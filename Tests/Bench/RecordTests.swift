@@ -31,7 +31,7 @@ struct DataFileTests {
     section("format=bytevalue", "61", "31", "6162", ""), section("format=print\ndatabase=one", "a", "1", "ab", ""),
   ]
 
-  @Test(arguments: spellings) func everySpellingGivesTheSameRecords(text: String) throws {
+  @Test(arguments: spellings) func everyJSONAndDumpFormOfADatasetParsesToTheSameRecords(text: String) throws {
     #expect(try records(text, prefix: "/p/") == ["/p/a=1", "/p/ab="])
   }
 
@@ -39,24 +39,26 @@ struct DataFileTests {
     (#"{"key": "a", "value": 1}"#, "expected a string"), (#"{"key": "a"}"#, "line has no value"),
     (#"{"key": "", "value": ""}"#, "the key is empty"), (#"{"key": "a", "value": "cut"#, "unterminated string"),
     (#"{"key64": "?", "value": ""}"#, "string is not base64"), (#"{"key": "a", "value": "", "x": [1}"#, "expected '}'"),
-  ]) func anErrorHasTheLineAndTheCause(line: String, cause: String) {
+  ]) func aDatasetParseErrorNamesTheLineAndTheCause(line: String, cause: String) {
     let error = #expect(throws: BenchError.self) { try records("\(first)\n\n\(line)\n") }
     #expect(error?.description.contains("line 3: " + cause) == true)
   }
 
-  @Test func theKeysOfSeveralDatabasesStayApart() throws {
+  @Test func keysFromADumpOfSeveralDatabasesArePrefixedWithTheDatabaseName() throws {
     let dump = section("format=print\ndatabase=x", "a", "1") + section("format=print\ndatabase=y", "a", "2")
     #expect(try records(dump) == ["x/a=1", "y/a=2"])
   }
 
-  @Test func keysBeyondTheLimitAreSkipped() throws {
+  @Test func datasetRecordsWithKeysOverTheLengthLimitAreSkipped() throws {
     #expect(try records("\(first)\n\(second)", keyLengthMax: 1) == ["a=1"])
     #expect(throws: BenchError.self) { try records(second, keyLengthMax: 1) }
   }
 }
 
 struct GeneratedRecordTests {
-  @Test(arguments: RecordShape.allCases) func aShapeHasDistinctKeysInOrderWithMissesBetweenThem(shape: RecordShape)
+  @Test(arguments: RecordShape.allCases) func generatedDatasetsHaveDistinctKeysOrAlternatePresentAndAbsentKeys(
+    shape: RecordShape
+  )
     throws
   {
     let dataset = Dataset(count: 20_000, shape: shape)
@@ -69,18 +71,18 @@ struct GeneratedRecordTests {
     }
   }
 
-  @Test func evenAFewRecordsHaveTheProportionsOfAMix() throws {
+  @Test func evenASmallDatasetHasTheRequestedProportionsOfValueSizes() throws {
     let sizes = try #require(ValueSizes(parsing: "10k:1/100:9"))
     #expect(sizes.name == "100:90/10000:10" && sizes.mean == 1090)
     #expect((19...21).contains((0..<200).count { sizes.size(of: UInt64($0)) == 10_000 }))
   }
 
-  @Test func aSizeThatNoRecordGetsCausesAWarning() throws {
+  @Test func aValueSizeTooRareToOccurInTheDatasetCausesAWarning() throws {
     let sizes = try #require(ValueSizes(parsing: "10:9999/1MiB:1"))
     #expect(sizes.distortion(count: 1000)?.contains("10 bytes instead of 115") == true)
     #expect(sizes.distortion(count: 500_000) == nil)
   }
 
   @Test(arguments: ["", "100/200", "100:90", "100:0", "100:-1/5:2", "0:1", "2MiB:1", "1:2:3", "100:nan", "100:1/"])
-  func aMalformedMixIsRejected(text: String) { #expect(ValueSizes(parsing: text) == nil) }
+  func aMalformedValueSizeDistributionIsRejected(text: String) { #expect(ValueSizes(parsing: text) == nil) }
 }

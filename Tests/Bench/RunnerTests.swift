@@ -36,7 +36,7 @@ private final class Rig {
 }
 
 struct RunnerTests {
-  @Test func configurationsAreInterleavedLoadByLoad() throws {
+  @Test func allConfigurationsRunAWorkloadBeforeTheNextWorkloadStarts() throws {
     let rig = Rig()
     let steps = [("get", 2), ("put", 1)].map { test, count in
       Step(title: test, repetitions: count, trials: ["a", "b"].map { rig.trial($0, test: test) })
@@ -45,21 +45,23 @@ struct RunnerTests {
     #expect(zip(rig["test"], rig["rep"]).map(+) == ["get1", "get1", "put1", "put1", "get2", "get2"])
   }
 
-  @Test func eachConfigurationSometimesRunsFirst() throws {
+  @Test func everyConfigurationRunsFirstInSomeRepetition() throws {
     let rig = Rig()
     try rig.run(rig.trial("a"), rig.trial("b"), rig.trial("c"), repetitions: 20)
     #expect(Set((0..<20).map { rig["label"][3 * $0] }).count == 3)
   }
 
   @Test(arguments: [([0.5, 0.2, 0.3], "2", "3"), ([0.2, 0.5, 0.3], "1", "3"), ([0.5], "2", "2"), ([], "1", "1")])
-  func theLeastDisturbedOfThreeAttemptsCounts(disturbances: [Double], kept: String, tries: String) throws {
+  func aNoisyMeasurementIsTriedUpToThreeTimesAndTheQuietestIsKept(disturbances: [Double], kept: String, tries: String)
+    throws
+  {
     let rig = Rig()
     rig.runner.repeatsDisturbed = true
     try rig.run(rig.trial("a") { disturbances.dropFirst($0 - 1).first })
     #expect(rig["ops_per_s"] == [kept] && rig["tries"] == [tries])
   }
 
-  @Test func aMeasurementThatInsertsIsNotRepeated() throws {
+  @Test func aNoisyMeasurementMarkedAsUnrepeatableIsNotRetried() throws {
     let rig = Rig()
     var trial = rig.trial("a") { _ in 0.5 }
     (rig.runner.repeatsDisturbed, trial.isRepeatable) = (true, false)
@@ -67,14 +69,14 @@ struct RunnerTests {
     #expect(rig.attempts == 1)
   }
 
-  @Test func theBudgetEndsARunAfterACompleteRepetition() throws {
+  @Test func theTimeBudgetEndsARunOnlyAfterACompleteRepetition() throws {
     let rig = Rig()
     rig.budget = 5.5
     try rig.run(rig.trial("a"), rig.trial("b"), repetitions: 10)
     #expect(rig["rep"] == ["1", "1", "2", "2"] && rig.marks == [false, false, false, true])
   }
 
-  @Test func onlyTheLastResultOfTheLastDatasetMarksTheEnd() throws {
+  @Test func onlyTheLastResultOfTheLastDatasetMarksTheRunAsFinished() throws {
     let rig = Rig()
     var limited = rig.trial("a")
     limited.isPossible = { rig.attempts < 3 }

@@ -36,7 +36,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(connection.hello?.version == 1)
   }
 
-  @Test func wraparoundSkipsOpenStreams() throws {
+  @Test func streamIDsSkipOpenStreamsWhenTheyWrapAround() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { $0.method == .put ? .serve : .ignore }

@@ -40,7 +40,7 @@ import Testing
   }
 
   @Test(arguments: ["http://root:secret@a:1", "b:1,https://root:secret,more@a", "root:secret/@x@a", "ftp://secret@a"])
-  func errorsDoNotQuoteCredentials(_ text: String) {
+  func anInvalidEndpointErrorHidesTheCredentialsInTheURL(_ text: String) {
     let error = #expect(throws: ClientError.self) { try Endpoint.list(text) }
     #expect(error?.description.hasPrefix("invalid endpoint \"***@a") == true)
   }

@@ -25,7 +25,7 @@ import Testing
     #expect(order.indices.first { order[$0] != $0 } == nil)
   }
 
-  @Test func aWaiterThatIsCancelledAsItIsServedPassesTheMutexOn() async throws {
+  @Test func aWaiterCancelledJustAsItGetsTheMutexHandsItToTheNextWaiter() async throws {
     try await mutex.lock([1])
     let (first, second) = (Task { try await mutex.lock([1]) }, Task { try await mutex.lock([1]) })
     await settle()

@@ -9,7 +9,7 @@ import Testing
 @testable import NeedletailClient
 
 @Suite struct MetricsDownloadTests {
-  @Test func aTLSEndpointIsReadOverTLS() throws {
+  @Test func theMetricsOfATLSEndpointAreDownloadedOverTLS() throws {
     var options = TLSOptions(.server)
     options.certificate = TLSFile(flag: "--cert-file", path: try Certificates.path("server.pem"))
     options.key = TLSFile(flag: "--key-file", path: try Certificates.path("server.key"))

@@ -96,7 +96,9 @@ extension FakeServer {
     #expect(servers[0].count(.authenticate) > 0 && servers[2].count(.put) == 2)
   }
 
-  @Test(arguments: [true, false]) func unavailableWriteIsReported(hasLeader: Bool) throws {
+  @Test(arguments: [true, false]) func aWriteThatFailsAsUnavailableIsNotRetriedAndLaterWritesGoElsewhere(
+    hasLeader: Bool
+  ) throws {
     let error: NeedletailMessages.StatusError = hasLeader ? .timedOut : .noLeader
     servers[0].onRequest { $0.method == .put ? .fail(error.code, error.message) : .serve }
     let client = makeClient(of: 2)
@@ -105,7 +107,9 @@ extension FakeServer {
     #expect(servers.map { $0.count(.put) } == [1, 4, 0])
   }
 
-  @Test(arguments: [true, false]) func readsAndStreamsLeaveAPartitionedMember(isSilent: Bool) throws {
+  @Test(arguments: [true, false]) func readsAndWatchesFailOverFromAPartitionedMemberButWritesDoNot(isSilent: Bool)
+    throws
+  {
     options.checkInterval = .milliseconds(20)
     options.takesTurns = false
     for server in servers { server.onRequest { $0.method == .status ? .serve : .ignore } }

@@ -87,7 +87,7 @@ import Testing
     Issue.record("no seed had a stale read that fewer faults reproduce")
   }
 
-  @Test func faultsAndClientsCanBeLeftOut() {
+  @Test func aSimulationRunsOnlyTheSelectedFaultsAndClients() {
     var settings = ClusterSettings()
     settings.seconds = 1
     settings.faults = []

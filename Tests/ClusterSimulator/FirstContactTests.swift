@@ -123,7 +123,7 @@ private final class InitialMember {
 
 @Suite struct FirstContactTests {
   @Test(arguments: [PeerRejection.Code.wiped, .removed, .otherOrigin])
-  func oneRejectionStopsAnEmptyMemberAtEveryStart(code: PeerRejection.Code) throws {
+  func aMemberWithoutDataExitsWheneverOnePeerRejectsIt(code: PeerRejection.Code) throws {
     let member = try InitialMember()
     for _ in 0..<3 {
       member.accepted(by: member.peer)
@@ -146,20 +146,22 @@ private final class InitialMember {
   }
 
   /// Rejections from a quorum of wiped members would stop the survivor.
-  @Test func anEmptyMemberObeysAPeerThatDialsItAndDoesNotRejectThatPeer() throws {
+  @Test func aMemberWithoutDataExitsWithoutReplyIfAPeerKnowsItByAnotherDiskID() throws {
     let member = try InitialMember()
     member.listed(withDisk: 2)
     #expect(member.error != nil && member.sent.isEmpty)
   }
 
-  @Test func aPeerThatKnowsNoOtherDiskDoesNotStopAnEmptyMember() throws {
+  @Test func aMemberWithoutDataKeepsRunningIfAPeerKnowsNoEarlierDiskIDForIt() throws {
     let member = try InitialMember()
     member.listed(withDisk: 0)
     member.rejected(.otherOrigin, history: 0)
     #expect(member.error == nil)
   }
 
-  @Test(arguments: [MessageType.preVote, .vote]) func anEmptyMemberVotesOnceAllPeersAcceptIt(type: MessageType) throws {
+  @Test(arguments: [MessageType.preVote, .vote]) func aMemberWithoutDataVotesOnceAllPeersAcceptIt(type: MessageType)
+    throws
+  {
     let member = try InitialMember()
     member.accepted(by: member.peer)
     member.receiveFromPeer(type)
@@ -169,7 +171,9 @@ private final class InitialMember {
     #expect(member.messages.map(\.reject) == [false])
   }
 
-  @Test(arguments: [true, false]) func theWaitForAPeerIsBoundedAndTheMemberStillObeysIt(preVote: Bool) throws {
+  @Test(arguments: [true, false]) func aMemberWithoutDataStopsWaitingForASilentPeerButExitsIfRejectedLater(
+    preVote: Bool
+  ) throws {
     let member = try InitialMember(preVote: preVote)
     member.accepted(by: member.peer)
     member.wait(ms: 4_900)
@@ -180,7 +184,9 @@ private final class InitialMember {
     #expect(member.error != nil)
   }
 
-  @Test(arguments: [true, false]) func aRestoredMemberOrOneWithAnEntryNeitherWaitsNorObeys(isRestored: Bool) throws {
+  @Test(arguments: [true, false]) func aRestoredOrNonEmptyMemberCampaignsEvenIfAPeerRejectsItAsWiped(isRestored: Bool)
+    throws
+  {
     let member = try InitialMember(isRestored: isRestored)
     if !isRestored { member.receiveFromPeer(.append, entries: [Entry(term: 2, index: 2)]) }
     for _ in 0..<2 {

@@ -52,7 +52,7 @@ import Testing
     #expect(network.delay_ns() > 1_000_000_000 && network.bytesPerSecond(out) == nil)
   }
 
-  @Test func theTraceHashDependsOnOrder() {
+  @Test func theTraceHashDependsOnTheOrderOfEvents() {
     var one = TraceHash()
     var other = TraceHash()
     one.add(1)

@@ -33,7 +33,7 @@ import Testing
   }
 
   /// An entry needs a quorum of the membership before it, or of the one before that, since its leader may lag behind.
-  @Test func quorumsFollowTheMembership() throws {
+  @Test func theOracleRequiresACommittedEntryOnAQuorumOfItsMembership() throws {
     var invariants = ClusterInvariants(ConfigState(voters: [1, 2, 3]))
     #expect(fails { try invariants.check(holders: { $0 == 1 }, of: entry(5)) })
     try invariants.check(holders: { $0 != 3 }, of: entry(5))
@@ -48,7 +48,7 @@ import Testing
     #expect(invariants.membership.everybody == [1, 4, 5, 6] && joint.everybody == [1, 2, 3, 4, 5, 6])
   }
 
-  @Test func aConfigurationMustDeriveFromTheHistory() throws {
+  @Test func theOracleRejectsAMembershipOtherThanTheOneCommittedAtThatIndex() throws {
     let (initialMembers, later) = (ConfigState(voters: [1, 2, 3]), ConfigState(voters: [1, 2]))
     var invariants = ClusterInvariants(initialMembers)
     _ = try invariants.check(membership: later, from: 10, at: 1)
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func aPermissionMustBeAsNewAsTheData() {
+  @Test func theAuthOracleRejectsAccessToDataNewerThanThePermissionsRevocation() {
     var auth = AuthOracle()
     let user = Proposer.user(Caller(.certificate, Array("ann".utf8), revision: 0))
     for (place, change) in [AuthChange.grantRoot("ann"), .enable, .revokeRoot("ann")].enumerated() {

@@ -82,7 +82,7 @@ import Testing
   }
 
   /// Each small write takes a block, so the entries that are kept for lagging members can fill a disk.
-  @Test func aFullDiskRecyclesTheEntriesKeptForOthers() throws {
+  @Test func aFullDiskFreesTheWALSegmentsKeptForLaggingMembers() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5, count: 200)
     var retention = Retention(ConsensusOptions())
@@ -113,7 +113,7 @@ import Testing
     return disk.crashImage { _ in false }
   }
 
-  @Test func acknowledgementsAreCoalescedButRejectionsAreNot() throws {
+  @Test func appendAcknowledgementsAreCoalescedButRejectionsAreNot() throws {
     let replica = try start(SimulatedLogDevice())
     try follow(replica, term: 5)
     func append(after index: UInt64) -> Message {
@@ -149,13 +149,13 @@ import Testing
     #expect(try open(disk.crashImage { _ in false }).termFile.promised == nil)
   }
 
-  @Test func aLostLogOfUnknownLengthDeniesVotesToLogsOfItsTerm() throws {
+  @Test func aMemberThatLostALogOfUnknownLengthVotesOnlyForLogsOfALaterTerm() throws {
     let replica = try start(try afterDamage(at: 9))
     #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
     #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
   }
 
-  @Test func aMissingNewestSegmentIsDetected() throws {
+  @Test func recoveryDetectsThatTheNewestWALSegmentIsMissing() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     try follow(replica, term: 5, count: 200)
@@ -191,7 +191,7 @@ import Testing
     }
   }
 
-  @Test func theOnlyVoterConfirmsReadsOnceItProposesAMembershipChange() throws {
+  @Test func aSoleVoterNeedsReadIndexOnceItProposesAMembershipChange() throws {
     var table = MemberTable()
     table.config = ConfigState(voters: [1])
     var (lifecycle, effects) = (Lifecycle(1, table, authRecovery: nil, hasState: true), Effects())

@@ -19,7 +19,7 @@ import Testing
     #expect(expected.filter { counts[$0] == nil } == [])
   }
 
-  @Test func aSeedDecidesAReplicasRun() throws {
+  @Test func aReplicaSimulationIsDeterministicForItsSeed() throws {
     let traces = try [1, 1, 2].map { (seed: UInt64) in
       var lines: [String] = []
       try ReplicaSimulation(seed: seed) { lines.append($0) }.run()

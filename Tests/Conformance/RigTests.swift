@@ -12,7 +12,7 @@ import Testing
 
   /// An error of a command in the input is printed, and the next command runs. An error of the first command ends the
   /// input.
-  @Test func commandsAfterAnErrorRun() {
+  @Test func anErrorEndsAScriptBlockOnlyIfItsFirstCommandFailed() {
     check(
       """
       log-level error
@@ -38,7 +38,7 @@ import Testing
   }
 
   /// A subtest only divides a file.
-  @Test func subtestMarkersOnlyDivideAScript() {
+  @Test func subtestMarkersDoNotAffectAScriptsOutput() {
     check(
       """
       subtest one
@@ -57,7 +57,7 @@ import Testing
   }
 
   /// A script may campaign where the product would not, because the product protects leader leases.
-  @Test func aScriptMayCampaignDuringALeaderLease() {
+  @Test func aScriptCanForceAFollowerToCampaignDuringALeaderLease() {
     check(
       """
       log-level none

@@ -25,7 +25,7 @@ import Testing
     print("clusters: \(all.count) seeds, \(applied) entries applied, \(reads) reads")
   }
 
-  @Test func theSameSeedAppliesTheSameEntries() throws {
+  @Test func clustersRunWithTheSameSeedApplyTheSameEntries() throws {
     for seed in seeds(10).prefix(10) {
       let runs = try (0..<2).map { _ in
         let cluster = try Cluster(seed: seed)

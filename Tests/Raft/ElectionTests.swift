@@ -53,7 +53,7 @@ import Testing
     #expect(storage.hardState == HardState(term: 6, vote: 3))
   }
 
-  @Test func aRestartRemembersTheVote() throws {
+  @Test func aRestartedMemberDoesNotVoteAgainInTheSameTerm() throws {
     var (raft, storage) = try makeRaft()
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))
     try settle(&raft, storage)
@@ -65,7 +65,7 @@ import Testing
   }
 
   /// With asynchronous writes, no message is sent before the write that it depends on.
-  @Test func votesWaitForTheDisk() throws {
+  @Test func aVoteIsNeitherSentNorCountedUntilItIsDurable() throws {
     var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))
     let ready = try raft.ready()
@@ -79,7 +79,7 @@ import Testing
     #expect(candidate.role == .candidate)
   }
 
-  @Test func aPreVoteChangesNothing() throws {
+  @Test func aPreVoteRequestChangesNeitherTheTermNorTheVote() throws {
     var (raft, storage) = try makeRaft(term: 3) { $0.preVote = true }
     try raft.step(Message(.preVote, to: 1, from: 2, term: 9))
     #expect(raft.term == 3 && raft.vote == Node.none)
@@ -134,7 +134,7 @@ import Testing
     #expect(raft.role == .follower)
   }
 
-  @Test func invalidOptionsAreRejected() {
+  @Test func invalidRaftOptionsAreRejected() {
     func rejected(_ configure: (inout RaftOptions) -> Void) -> Bool {
       var options = RaftOptions(id: 1, storage: MemoryStorage())
       configure(&options)

@@ -13,7 +13,7 @@ import Testing
     return log
   }
 
-  @Test func slicesSpanStableAndUnstableEntries() throws {
+  @Test func aLogSliceReturnsBothPersistedAndUnpersistedEntries() throws {
     for stable in 0...6 {
       let log = try makeLog([1, 1, 2, 2, 3, 3], stable: stable)
       #expect(log.lastIndex == 6 && log.firstIndex == 1)
@@ -51,7 +51,7 @@ import Testing
 
   /// Against the definition, for every pair of short logs: the hint is where the logs may still agree, and never before
   /// where they do.
-  @Test func conflictHintsNeverPrecedeTheCommonPrefix() throws {
+  @Test func theSearchForALogConflictNeverBacksUpPastMatchingEntries() throws {
     let terms: [[UInt64]] = [[1, 1, 1], [1, 2, 2], [1, 3, 3, 3], [1, 1, 2, 4], [2, 2, 2], [1, 1, 2, 2, 5, 5]]
     for ours in terms {
       for theirs in terms {
@@ -68,7 +68,7 @@ import Testing
   }
 
   /// The binary search agrees with a linear one, also in compacted logs and beyond the end.
-  @Test func conflictHintsAreThoseOfALinearSearch() throws {
+  @Test func theBinarySearchForALogConflictAgreesWithALinearSearch() throws {
     var random = SeededGenerator(3)
     for _ in 0..<2000 {
       var terms: [UInt64] = [UInt64(1 + random.below(2))]
@@ -94,7 +94,9 @@ import Testing
   }
 
   /// Against plain arrays: append, replace, hand over, become durable, in any order.
-  @Test(arguments: seeds(200)) func randomLogsMatchAModel(seed: UInt64) throws {
+  @Test(arguments: seeds(200)) func theLogHoldsTheSameEntriesAsAnArrayAfterRandomAppendsAndOverwrites(seed: UInt64)
+    throws
+  {
     var random = SeededGenerator(seed)
     let storage = MemoryStorage()
     var log = RaftLog(storage: storage, applyingSizeMax: Limits.unlimited, listener: nil)
@@ -141,7 +143,7 @@ import Testing
     }
   }
 
-  @Test func longerAndLaterLogsAreUpToDate() throws {
+  @Test func logsAreComparedForElectionsByLastTermThenByLength() throws {
     let log = try makeLog([1, 2, 2], stable: 2)
     #expect(log.isUpToDate(EntryID(term: 2, index: 3)))
     #expect(log.isUpToDate(EntryID(term: 3, index: 1)))
@@ -149,7 +151,7 @@ import Testing
     #expect(!log.isUpToDate(EntryID(term: 1, index: 9)))
   }
 
-  @Test func onlyEntriesOfTheCurrentTermCommitByCounting() throws {
+  @Test func aQuorumCommitsAnIndexOnlyIfItsEntryIsOfTheCurrentTerm() throws {
     var log = try makeLog([1, 2, 2], stable: 3)
     let earlier = log.commitIfCurrent(3, term: 3)
     #expect(!earlier && log.committed == 0)

@@ -17,7 +17,7 @@ import Testing
     #expect(next.log.unstable.entries.last?.kind ?? disk.log.last?.kind == .normal)
   }
 
-  @Test func impossibleChangesBecomeEmptyEntries() throws {
+  @Test func anImpossibleConfigChangeIsLoggedAsANoOpEntry() throws {
     var (raft, storage) = try makeRaft(voters: [1])
     try elect(&raft, storage, votes: [])
     for changes in [[SingleChange(.remove, 1)], []] {
@@ -89,7 +89,7 @@ import Testing
   }
 
   /// A removed leader keeps leading, but its own log does not count toward the quorum.
-  @Test func aRemovedLeaderDoesNotCountItself() throws {
+  @Test func aRemovedLeaderDoesNotCountItselfTowardTheQuorum() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.propose(ConfigChange(changes: [SingleChange(.remove, 1)]))

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct QuorumTests {
   /// Every subset of acknowledgements against the definition: the largest index that a majority has.
-  @Test func committedIndexIsWhatAMajorityHas() {
+  @Test func theCommitIndexIsTheHighestIndexThatAMajorityAcknowledged() {
     var random = SeededGenerator(1)
     for _ in 0..<20_000 {
       let ids = (1...NodeID(1 + random.below(7))).map { $0 }
@@ -19,7 +19,7 @@ import Testing
   }
 
   /// A vote is won, or lost, exactly when no further vote could change that.
-  @Test func voteIsDecidedWhenNothingCanChangeIt() {
+  @Test func anElectionIsDecidedExactlyWhenTheMissingVotesCannotChangeTheResult() {
     for count in 1...5 {
       let ids = (1...NodeID(count)).map { $0 }
       let set = MemberSet(ids)

@@ -86,7 +86,7 @@ import Testing
     #expect(try settle(&follower, storage).messages.first { $0.type == .readIndex }?.logTerm == 5)
   }
 
-  @Test func laterRoundsConfirmEarlierReads() throws {
+  @Test func aResponseToALaterHeartbeatAlsoConfirmsEarlierReads() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.readIndex([1])
@@ -98,7 +98,7 @@ import Testing
   }
 
   /// Appends that leave while reads wait confirm them as well as heartbeats.
-  @Test func appendResponsesConfirmReads() throws {
+  @Test func anAppendResponseConfirmsLeadershipForPendingReads() throws {
     var (raft, storage) = try makeRaft()
     try elect(&raft, storage)
     try raft.readIndex([1])
@@ -138,7 +138,7 @@ import Testing
     #expect(try settle(&follower, disk).reads == (0..<10).map { ReadState(index: 1, context: [UInt8($0)]) })
   }
 
-  @Test func waitingReadsAreBounded() throws {
+  @Test func theLeaderDropsReadIndexRequestsOverItsPendingLimit() throws {
     var (raft, storage) = try makeRaft { $0.waitingReadsMax = 10 }
     try elect(&raft, storage)
     for i in 0..<10 { try raft.readIndex([UInt8(i)]) }
@@ -189,7 +189,7 @@ import Testing
   }
 
   /// The lease begins when the heartbeat is sent, however late the response arrives.
-  @Test func leasesBeginWhenTheHeartbeatLeaves() throws {
+  @Test func theLeaderLeaseCountsFromSendingTheHeartbeatNotFromItsResponse() throws {
     var (raft, storage) = try leader()
     let message = try beat(&raft, storage)
     for _ in 0..<7 { raft.tick() }
@@ -197,7 +197,7 @@ import Testing
     #expect(!raft.holdsLease)
   }
 
-  @Test func leasesEndWithATransfer() throws {
+  @Test func startingALeaderTransferEndsTheLeaderLease() throws {
     var (raft, storage) = try leader()
     try answer(&raft, try beat(&raft, storage))
     #expect(raft.holdsLease)

@@ -23,7 +23,7 @@ import Testing
   }
 
   /// An old append that matches must not truncate later entries.
-  @Test func oldAppendsTruncateNothing() throws {
+  @Test func aDelayedAppendOfMatchingEntriesDoesNotTruncateTheLog() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1, 1])
     let old = [Entry(term: 1, index: 2)]
     try raft.step(Message(.append, to: 1, from: 2, term: 1, logTerm: 1, index: 1, entries: old))
@@ -31,7 +31,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.index) == [2])
   }
 
-  @Test func conflictingEntriesAreReplaced() throws {
+  @Test func aFollowerReplacesEntriesThatConflictWithTheLeaders() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 2, 2])
     let new = [Entry(term: 1, index: 2), Entry(term: 3, index: 3)]
     try raft.step(Message(.append, to: 1, from: 2, term: 3, logTerm: 1, index: 1, entries: new))
@@ -78,7 +78,7 @@ import Testing
     #expect(raft.progress[2]?.state == .probe && raft.progress[2]?.next == 3)
   }
 
-  @Test func bytesInFlightAreBounded() throws {
+  @Test func unacknowledgedBytesSentToAFollowerStayWithinTheLimit() throws {
     var (raft, storage) = try makeRaft {
       $0.messageSizeMax = 10
       $0.inflightBytesMax = 300
@@ -121,7 +121,7 @@ import Testing
   }
 
   /// Entries written in an earlier term may have been replaced since, so the late storage response must be ignored.
-  @Test func staleWritesMakeNothingStable() throws {
+  @Test func aDiskWriteOfAnEarlierTermDoesNotMarkEntriesAsPersisted() throws {
     var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
     try raft.step(Message(.append, to: 1, from: 2, term: 1, entries: [Entry(term: 1, index: 1)]))
     let first = try raft.ready().messages.flatMap(\.responses)
@@ -165,7 +165,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.index) == [2])
   }
 
-  @Test func aSnapshotRestoresItsMembership() throws {
+  @Test func aFollowerAdoptsTheMembershipOfASnapshotThatIncludesIt() throws {
     var (raft, storage) = try makeRaft()
     let members = ConfigState(voters: [1, 4, 5], votersOutgoing: [1, 2], learners: [6], autoLeave: true)
     let snapshot = Snapshot(index: 9, term: 1, members: members)

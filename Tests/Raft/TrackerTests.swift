@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct TrackerTests {
   /// Against a plain list.
-  @Test(arguments: seeds(50)) func theInflightWindowMatchesAListModel(seed: UInt64) {
+  @Test(arguments: seeds(50)) func theInflightWindowCountsExactlyTheUnacknowledgedMessagesAndBytes(seed: UInt64) {
     var random = SeededGenerator(seed)
     let messagesMax = 1 + random.below(20)
     let bytesMax = UInt64(random.pick([0, 10, 100]))
@@ -46,7 +46,7 @@ import Testing
     #expect(one.match == 7 && one.next == 8)
   }
 
-  @Test func staleRejectionsDoNotChangeProgress() {
+  @Test func aStaleAppendRejectionDoesNotMoveAFollowersNextIndex() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     one.sent(entries: 4, bytes: 4)
@@ -79,7 +79,7 @@ import Testing
     #expect(!one.isPaused)
   }
 
-  @Test func probesPauseOnceEntriesWereSent() {
+  @Test func replicationToAFollowerInProbeStatePausesAfterOneNonEmptyAppend() {
     var one = progress()
     one.sent(entries: 0, bytes: 0)
     #expect(!one.isPaused)
@@ -87,7 +87,7 @@ import Testing
     #expect(one.isPaused && one.next == 1)
   }
 
-  @Test func probingResumesAfterThePendingSnapshot() {
+  @Test func replicationResumesAfterTheSnapshotsIndexUnlessTheSnapshotFailed() {
     var one = progress(match: 1, next: 2)
     one.becomeSnapshot(index: 10)
     #expect(one.isPaused && one.next == 11 && one.pendingSnapshot == 10)
@@ -112,7 +112,7 @@ import Testing
   }
 
   /// Only a voter's first vote counts. Votes of learners and unknown members do not.
-  @Test func votesAreCountedOnce() throws {
+  @Test func onlyTheFirstVoteOfEachVoterIsCounted() throws {
     var tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     let state = ConfigState(voters: [1, 2, 3], learners: [4])
     tracker.adopt(try Changer.restore(state, inflightsOf: tracker, lastIndex: 1))

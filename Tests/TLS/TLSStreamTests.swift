@@ -232,7 +232,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(broken > 100)
   }
 
-  @Test func unusableFilesAreReportedWithTheReason() throws {
+  @Test func unusableCertificateAndKeyFilesAreReportedWithTheReason() throws {
     let folder = try TemporaryDirectory()
     func rejection(_ adjust: (inout TLSOptions) throws -> Void) -> String? {
       do { _ = try makeServer("server", adjust) } catch let error as TLSFileError { return error.description } catch {

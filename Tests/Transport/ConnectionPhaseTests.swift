@@ -35,7 +35,7 @@ import Testing
   }
 
   /// Every phase can reach `dead`, and none can return to an earlier phase.
-  @Test func noPhaseMayBecomeAnEarlierOne() throws {
+  @Test func aConnectionCannotReturnToAnEarlierPhase() throws {
     let phases = ConnectionPhase.allCases
     for (place, phase) in phases.enumerated() {
       for earlier in phases[...place] { #expect(!phase.mayBecome(earlier), "\(phase) to \(earlier)") }
@@ -44,7 +44,7 @@ import Testing
     #expect(!ConnectionPhase.greeting.mayBecome(.lingering) && !ConnectionPhase.serving.mayBecome(.lingering))
   }
 
-  @Test func aConnectionMayUpdateTheStateOfItsProtocol() {
+  @Test func aConnectionAcceptsNewStateForTheSameProtocol() {
     let kept = UnsafeMutableRawPointer(bitPattern: 64)
     func speaksNative(_ connection: ReactorConnection) -> Bool {
       if case .native(let found) = connection.payload { found == kept } else { false }
@@ -55,7 +55,7 @@ import Testing
     #expect(speaksNative(connection) && !connection.isFinishing)
   }
 
-  @Test func changingTheProtocolIsInvalid() async {
+  @Test func changingAConnectionsProtocolFailsAnAssertion() async {
     let result = await #expect(processExitsWith: .failure, observing: [\.standardErrorContent]) {
       var connection = ConnectionPhaseTests.connection()
       connection.keep(.native(nil))
@@ -72,7 +72,7 @@ import Testing
     #expect(!connection.isProducing && connection.mayRespond && connection.deferredResponses == 0)
   }
 
-  @Test func endingAStreamingResponseTwiceIsInvalid() async {
+  @Test func endingAStreamingResponseTwiceFailsAnAssertion() async {
     let result = await #expect(processExitsWith: .failure, observing: [\.standardErrorContent]) {
       var connection = ConnectionPhaseTests.connection()
       connection.beginStreaming()

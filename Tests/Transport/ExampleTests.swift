@@ -4,7 +4,7 @@ import NeedletailTransport
 import Testing
 
 @Suite struct ExampleTests {
-  @Test func theDocumentedExampleMatchesTheEncodedBytes() {
+  @Test func aPutExchangeEncodesToTheBytesInTheProtocolDocumentation() {
     var client = OutBuffer()
     defer { client.free() }
     Preface.append(to: &client)

@@ -71,7 +71,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(left == 16 && wanted == 17)
   }
 
-  @Test func everyPrefixYieldsOnlyItsCompleteFrames() throws {
+  @Test func inputCutAtAnyByteParsesToOnlyItsCompleteFrames() throws {
     let bytes = frame([1, 2, 3], stream: 1) + frame([4], stream: 2)
     for size in 0...bytes.count {
       let (frames, left, wanted) = try parse(Array(bytes[..<size]), side: .server)
@@ -159,7 +159,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(body == Array("no".utf8))
   }
 
-  @Test func thePrefaceMatchesOnlyTheNativeProtocol() {
+  @Test func onlyTheNativeConnectionPrefaceIsRecognizedAsNative() {
     var out = OutBuffer()
     defer { out.free() }
     Preface.append(to: &out)

@@ -108,7 +108,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
   }
 
   /// Decoded as its own type, a truncated message is either valid or fails with `truncated`.
-  @Test(arguments: seeds(3)) func aTruncatedMessageFailsOnlyAsTruncated(seed: UInt64) {
+  @Test(arguments: seeds(3)) func truncatedIsTheOnlyErrorFromDecodingAMessageThatIsCutShort(seed: UInt64) {
     var generator = SeededGenerator(seed)
     let messages = FuzzTests.sampleMessages(&generator)
     for (index, message) in messages.enumerated() {

@@ -25,7 +25,7 @@ import Testing
     [0x83, 0x86] + kept(":path", HTTP2Rig.unary) + kept("content-type", "application/grpc")
   }
 
-  @Test func eachStreamKeepsItsOwnToken() throws {
+  @Test func eachStreamGetsOnlyTheAuthTokenOfItsOwnHeaders() throws {
     let first = plain + kept("token", "a.1")
     // The newest table entry has index 62.
     let again: [UInt8] = [0x83, 0x86, 0xc0, 0xbf, 0xbe]
@@ -36,7 +36,7 @@ import Testing
     #expect(try tokens(blocks, isAsked: false) == [String](repeating: "", count: 8))
   }
 
-  @Test func cachedHeaderBlocksKeepTheirOwnToken() throws {
+  @Test func aCachedHeaderBlockNeverYieldsTheAuthTokenOfAnotherBlock() throws {
     let without: [UInt8] = [0x83, 0x86, 0xc1, 0xc0]
     let (a, b) = (without + [0xbf], without + [0xbe])
     let blocks = [plain + kept("token", "a") + kept("token", "b"), a, a, b, b, a, without, without]

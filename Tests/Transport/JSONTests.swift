@@ -179,7 +179,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
   }
 
   /// The table matches proto/*.proto.
-  @Test func theMessageTableMatchesTheProtoFiles() throws {
+  @Test func theJSONConvertersMessageFieldsMatchTheProtoFiles() throws {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../proto")
     var fields = 0
     for file in ["rpc.proto", "kv.proto", "v3lock.proto", "v3election.proto"] {

@@ -207,7 +207,7 @@ private let second = KeyValue(key: [0x62])
     #expect(failure("18ffffffffffffffffff01") == nil)
   }
 
-  @Test func textMustBeUTF8() {
+  @Test func aProtobufStringWithInvalidUTF8IsRejected() {
     #expect(throws: ProtoError.invalidText(field: 2)) {
       try withExactBytes(hex("1202c328")) { bytes throws(ProtoError) in try StatusResponse(bytes) }
     }

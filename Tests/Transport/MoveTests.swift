@@ -7,7 +7,7 @@ import Testing
 @Suite(.serialized)
 struct MoveTests {
   /// Small, large and deferred responses. The requests are split at any byte, so that buffered input moves too.
-  @Test(arguments: ReactorTests.kinds) func forcedMovesKeepEveryByte(_ kind: ReactorKind) throws {
+  @Test(arguments: ReactorTests.kinds) func movingConnectionsBetweenReactorsLosesNoBytes(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.balancing = .always
     let server = try EchoServer(kind, reactors: 2, limits: limits)
@@ -40,7 +40,7 @@ struct MoveTests {
     #expect(chosen == expected)
   }
 
-  @Test func capacityCountsConnectionsAndNotLoad() throws {
+  @Test func aBusyReactorStillGetsConnectionsOnceTheOthersAreFull() throws {
     let group = try ReactorGroup(count: 2)
     defer { group.free() }
     group.publish(load: 1_000, of: 0)

@@ -75,7 +75,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func deferredResponsesKeepTheirOrder(_ kind: ReactorKind) throws {
+  func deferredResponsesArriveInRequestOrder(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -169,7 +169,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func connectionsOverTheRejectionLimitAreClosedAtOnce(_ kind: ReactorKind) throws {
+  func excessConnectionsAreClosedSilentlyWhileTooManyAwaitRejection(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
     limits.rejections = 1

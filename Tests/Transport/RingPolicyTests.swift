@@ -6,12 +6,12 @@ import Testing
 struct RingPolicyTests {
   /// The features of Linux 6.1, 6.12, 6.14 and 6.15.
   @Test(arguments: [(0x1FFF as UInt32, false), (0xFFFF, false), (0x1FFFF, false), (0x3FFFF, true)])
-  func autoAcceptsOnlyARingThatCausesNoIOWait(features: UInt32, isAccepted: Bool) {
+  func autoModeAcceptsIOUringOnlyIfIdleTimeIsNotCountedAsIOWait(features: UInt32, isAccepted: Bool) {
     #expect(ReactorKind.auto.accepts(ringFeatures: features) == isAccepted)
     #expect(ReactorKind.ioUring.accepts(ringFeatures: features))
   }
 
-  @Test(.needsIOUring) func autoFollowsThisKernelsFeatures() throws {
+  @Test(.needsIOUring) func autoModeChoosesIOUringOrEpollByTheRunningKernelsFeatures() throws {
     let server = try EchoServer(.auto)
     defer { server.stop() }
     let isAccepted = ReactorKind.auto.accepts(ringFeatures: ioUringFeatures ?? 0)

@@ -163,7 +163,7 @@ struct SecureReactorTests {
   }
 
   @Test(arguments: kinds, seeds(2))
-  func chunksDecryptedInOneBatchKeepTheirOrder(_ kind: ReactorKind, seed: UInt64) throws {
+  func splitTLSRecordsOfManyConcurrentConnectionsAreDecryptedIntact(_ kind: ReactorKind, seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let server = try SecureServer(kind)
     defer { server.stop() }

@@ -23,7 +23,7 @@ private let printed = "VERSION=3\nformat=print\nHEADER=END\n"
 
 @Suite struct DumpReaderTests {
   @Test(arguments: [1, 2, 7, 4096], ["\n", "\r\n"])
-  func bothDumpEncodingsAreParsed(chunk: Int, newline: String) throws {
+  func printableAndHexDumpsAreBothParsed(chunk: Int, newline: String) throws {
     let lines = [
       "VERSION=3", "format=print", "database=a=b", "dupsort=0", "HEADER=END", #" \\\5c\0a"#, " x ", "DATA=END", "",
       "VERSION=3", "mapsize=1", "HEADER=END", " 00Ff", " ", "DATA=END",
@@ -49,12 +49,12 @@ private let printed = "VERSION=3\nformat=print\nHEADER=END\n"
   ]
 
   @Test(arguments: invalid)
-  func errorsNameTheLine(text: String, start: String) {
+  func aDumpParseErrorNamesTheLine(text: String, start: String) {
     let error = #expect(throws: DumpError.self) { try parse(text) }
     #expect(error?.description.hasPrefix(start) == true)
   }
 
-  @Test func everyTruncationIsRejected() {
+  @Test func aDumpTruncatedAtAnyByteIsRejected() {
     let text = hex + " 6162\n 63\nDATA=END"
     for count in 1..<text.count {
       #expect(throws: DumpError.self) { try parse(String(text.prefix(count))) }

@@ -282,7 +282,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(throws: FlagError.self) { try given("--debug=yes") }
   }
 
-  @Test func aliasesAndMergeKeysAreResolved() throws {
+  @Test func yamlAliasesAndMergeKeysInTheConfigFileAreResolved() throws {
     let short = "client-transport-security: &tls {cert-file: &a a, key-file: b}\n"
     let aliased = try ConfigFile(Array((short + "peer-transport-security: {<<: *tls, key-file: c}\nname: *a").utf8))
     let plain = try ConfigFile(Array((short + "peer-transport-security: {cert-file: a, key-file: c}\nname: a").utf8))
@@ -343,7 +343,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     }
   }
 
-  @Test func eachFlagWithADestinationSetsAnOptionOfItsOwn() throws {
+  @Test func eachFlagThatStoresAValueChangesADifferentServerOption() throws {
     var seen: Set = [String(reflecting: ServerOptions.standard)]
     let values = ["true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar"]
     for flag in FlagTable.server.flags where flag.store != nil {
@@ -355,7 +355,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     }
   }
 
-  @Test func theFirstVersionLineDependsOnTheBinaryName() {
+  @Test func theVersionOutputBeginsWithEtcdsVersionWhenTheBinaryIsNamedEtcd() {
     let own = Versions.text(startedAs: "/usr/bin/needletail").split(separator: "\n")
     let etcd = Versions.text(startedAs: "/usr/bin/etcd").split(separator: "\n")
     #expect(own.first == "Needletail Version: \(Version.program)")

@@ -71,7 +71,7 @@ private func count(_ number: some BinaryInteger) -> String {
     return rows
   }
 
-  @Test func theLimitsPageMatchesTheConstants() throws {
+  @Test func theDocumentedLimitsMatchTheConstantsInTheCode() throws {
     let rows = try page()
     let expected = try data().merging(connections()) { $1 }.merging(times()) { $1 }.merging(watches()) { $1 }
       .merging(replicas()) { $1 }.merging(engine()) { $1 }

@@ -18,7 +18,7 @@ import Testing
     #expect(HostLookup.reverseName("host") == nil)
   }
 
-  @Test func everyPointerRecordIsRead() {
+  @Test func aReverseLookupYieldsTheNameOfEveryPTRRecordInTheDNSResponse() {
     func record(type: UInt8, _ letter: Unicode.Scalar) -> [UInt8] {
       [0xc0, 12, 0, type, 0, 1, 0, 0, 0, 0, 0, 4, 1, UInt8(ascii: letter), 0xc0, 12]
     }

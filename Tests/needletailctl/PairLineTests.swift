@@ -66,7 +66,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     }
   }
 
-  @Test func errorsNameTheirColumn() {
+  @Test func aJSONLineParseErrorNamesTheColumn() {
     #expect(throws: PairLineError(why: "expected a string", column: 21)) { try read(#"{"key":"a","value": 1}"#) }
     #expect(throws: PairLineError(why: "unknown member \"x\"", column: 2)) { try read(#"{"x":"a"}"#) }
     #expect(throws: PairLineError(why: "line is not UTF-8", column: 1)) {
@@ -74,7 +74,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     }
   }
 
-  @Test func everyTruncatedLineIsRejected() {
+  @Test func aJSONLineTruncatedAtAnyByteIsRejected() {
     let line = Array(#"{"key": "a\u00fcb\n", "value64": "Yg=="}"#.utf8)
     #expect(throws: Never.self) { try read(line) }
     for size in 0..<line.count { #expect(throws: PairLineError.self) { try read(Array(line[..<size])) } }

@@ -210,7 +210,7 @@ private final class Counter: @unchecked Sendable {
     #expect(rejected.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
   }
 
-  @Test func checkFailsOnAnUnknownLoadAUsedPrefixOrMissingMetrics() throws {
+  @Test func checkFailsOnAnUnknownWorkloadANonEmptyPrefixOrMissingMetrics() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for word in ["perf", "datascale"] {
@@ -268,7 +268,7 @@ private final class Counter: @unchecked Sendable {
     #expect(lost.status == 2 && lost.errors.contains("connection refused") && lost.output.isEmpty)
   }
 
-  @Test func errorsExitWithOneAndFlagsOverrideTheEnvironment() throws {
+  @Test func errorsExitWithStatusOneAndFlagsOverrideTheEnvironment() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let empty = try run(server, "get", "")

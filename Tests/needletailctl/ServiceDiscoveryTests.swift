@@ -49,7 +49,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
     }
   }
 
-  @Test func discoveryQueriesTheTLSAndPlaintextServices() throws {
+  @Test func discoveryQueriesTheSRVRecordsOfBothTLSAndPlaintextEndpoints() throws {
     var asked: [String] = []
     let found = try ServiceDiscovery.endpoints(of: "example.test", suffix: "blue") { name in
       asked.append(name)

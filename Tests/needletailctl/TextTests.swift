@@ -108,7 +108,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
   }
 
   /// The counts come from a server, so they may have any value.
-  @Test func snapshotProgressHandlesExtremeCounts() {
+  @Test func snapshotProgressStaysBetween0And100PercentForExtremeCounts() {
     let cases: [(UInt64, UInt64, Int)] = [
       (0, 0, 100), (.max, 1, 100), (.max, .max, 100), (1 << 63, .max, 50), (1, .max, 0),
     ]

@@ -180,7 +180,7 @@ private let fields = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 1\n
     ["get", "a", "--password=hush", "--user=u"], ["get", "a", "--auth-jwt-token", "hush"], ["user", "add", "u:hush"],
     ["user", "add", "u", "--new-user-password=hush"],
   ])
-  func commandLinesHideSecrets(_ words: [String]) throws {
+  func passwordsAndTokensAreHiddenFromTheProcessList(_ words: [String]) throws {
     try withServer { server in
       let seen = CommandLines(of: server.endpoint.text)
       // The process is still running, because it waits for this response.
