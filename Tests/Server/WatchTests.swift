@@ -218,11 +218,11 @@ import Testing
     #expect(figures.streams.load(ordering: .relaxed) == 0)
   }
 
-  /// A transaction's events arrive together and in order, with the previous key-value pairs.
-  @Test func aRangeDeletionArrivesAsOneWatchResponseWithThePreviousValue() throws {
+  /// The events of one revision arrive together and in key order.
+  @Test func aRangeDeletionArrivesAsOneWatchResponseWithThePreviousValues() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
-    _ = try running.put(bytes("a"), bytes("old"))
+    for key in ["c", "a", "b"] { _ = try running.put(bytes(key), bytes("old " + key)) }
     let stream = running.sink.streams.open(isSlow: true)
     let watch = SeenWatch(key: [0], end: [0], prevKV: true)
     try running.watch(watch, on: stream)
@@ -231,7 +231,8 @@ import Testing
     _ = try running.delete([0], [0])
     #expect(box.wait { stream.waiting.count == 2 })
     box.read(stream, messages: 2)
-    #expect(watch.events.count == 1 && watch.events[0].prevKV?.value == bytes("old"))
+    let previous = watch.events.compactMap { $0.prevKV?.value }
+    #expect(previous == [bytes("old a"), bytes("old b"), bytes("old c")])
   }
 
   @Test func anIdleWatchReceivesPeriodicProgressNotifications() throws {
