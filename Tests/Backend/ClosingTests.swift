@@ -24,7 +24,7 @@ struct ClosingTests {
 
   // MARK: Durability
 
-  @Test func closingSavesPublishedUpdates() throws {
+  @Test func closingADatabaseMakesUnsyncedUpdatesDurable() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)

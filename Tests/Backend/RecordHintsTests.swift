@@ -57,7 +57,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func lookupHintsStayStableWhenTwoTreesHoldTheSameKeys() throws {
+  @Test func twoTreesWithTheSameKeysRarelyOverwriteEachOthersLookupHints() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db"), trees: 2).withSnapshot { (snapshot) throws in
       let views = [snapshot.tree(TreeID(0)), snapshot.tree(TreeID(1))]

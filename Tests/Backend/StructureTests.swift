@@ -269,7 +269,7 @@ struct StructureTests {
     }
   }
 
-  @Test func theCheckerDetectsAWrongKeyHeadSample() throws {
+  @Test func theCheckerDetectsABitFlipInABranchPagesSearchIndex() throws {
     let patient = try Patient(pageSize: 4096, count: 3000)
     let victim = patient.copy()
     let id = try Self.branch(victim, 1, separators: 16)

@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailSimulator
 
 @Suite struct KernelTests {
-  @Test func eventsAreOrderedByTimeThenByInsertion() {
+  @Test func simulatedEventsRunInOrderOfTimeThenOfInsertion() {
     for seed in 1...50 as ClosedRange<UInt64> {
       var random = SimulatedRandom(seed)
       var queue = EventQueue<Int>()

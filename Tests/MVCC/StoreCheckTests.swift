@@ -50,7 +50,7 @@ import Testing
     return [0, 0x10] + varint(create) + [0x18] + varint(mod) + [0x20] + varint(version)
   }
 
-  @Test func theStoreCheckDetectsImpossibleEntries() throws {
+  @Test func theStoreCheckDetectsInvalidRevisionsTTLsAndRowLengths() throws {
     let name: Bytes = [0, 0, 0, 0, 0, 0, 0, 5]
     let row: Bytes = [1, 1, 0, 0, 0, 9]
     let cases: [(KeyPath<Store, TreeID>, Bytes, Bytes)] = [

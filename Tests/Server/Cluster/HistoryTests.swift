@@ -39,7 +39,7 @@ import Testing
     }
   }
 
-  @Test func aPeerNotInTheMemberListMustPresentTheClusterHistoryIDIfSupported() {
+  @Test func anUnlistedPeerOfTheCurrentProtocolIsRejectedWithoutTheHistoryID() {
     let (handshake, table) = (handshake(history: 5), table(disks: [1: 10, 3: 30]))
     #expect(handshake.objection(to: hello(history: 5), table) == nil)
     #expect(handshake.objection(to: hello(version: .envelopes), table) == nil)
