@@ -7,6 +7,7 @@ import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
+import TestSupport
 import Testing
 
 @Suite(.serialized) struct CrowdTests {
@@ -30,26 +31,33 @@ import Testing
   @Test(arguments: NativeFrontendTests.kinds) func incompleteRequestsStayWithinTheMemoryBudget(_ kind: ReactorKind)
     throws
   {
-    let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
-    defer { server.stop() }
-    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
-    var greedy: [PlainSocket] = []
-    for _ in 0..<30 {
+    // Every 500 ms, the server lets four connections finish their requests beyond the budget.
+    try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
+      let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
+      defer { server.stop() }
+      let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
+      var greedy: [PlainSocket] = []
+      try meter.step {
+        for _ in 0..<30 {
+          let socket = try greeted(server)
+          // Sends as much as the socket accepts.
+          _ = request.withUnsafeBytes {
+            Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT))
+          }
+          greedy.append(socket)
+        }
+        #expect(eventually { server.group.memory.timesExhausted > 0 })
+        usleep(100_000)
+      }
+      // Each connection may exceed the budget by one receive.
+      #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
+      try expectService(server)
+      greedy = []
+      #expect(eventually { server.group.memory.held == 0 })
       let socket = try greeted(server)
-      // Sends as much as the socket accepts.
-      _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
-      greedy.append(socket)
+      try socket.send(request)
+      #expect(try socket.frame().header.code == .ok)
     }
-    #expect(eventually { server.group.memory.timesExhausted > 0 })
-    usleep(100_000)
-    // Each connection may exceed the budget by one receive.
-    #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
-    try expectService(server)
-    greedy = []
-    #expect(eventually { server.group.memory.held == 0 })
-    let socket = try greeted(server)
-    try socket.send(request)
-    #expect(try socket.frame().header.code == .ok)
   }
 
   /// Once memory is free again, the paused requests are read and served.

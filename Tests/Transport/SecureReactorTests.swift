@@ -188,7 +188,10 @@ struct SecureReactorTests {
 
   @Test(arguments: kinds)
   func largeTLSMessagesArriveIntact(_ kind: ReactorKind) throws {
-    let server = try SecureServer(kind, reactors: 2)
+    var limits = ReactorLimits()
+    // The last socket is silent until the other nine are done.
+    limits.greeting_ms = 600_000
+    let server = try SecureServer(kind, reactors: 2, limits: limits)
     defer { server.stop() }
     let sockets = try (0..<10).map { _ in try SecureSocket(server) }
     let payload = [UInt8](count: (1 << 20) - 1) { $0 &* 2_654_435_761 >> 13 }
