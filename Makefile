@@ -139,7 +139,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 
 # Debian packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
-	@echo "make test: 12 to 20 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
+	@echo "make test: 12 to 22 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
 	@$(prepare-tests)
 	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \

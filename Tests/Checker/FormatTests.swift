@@ -168,7 +168,7 @@ import Testing
         judged += 1
       } catch { rejected += 1 }
     }
-    print("damaged histories: \(rejected) refused, \(judged) judged")
+    print("corrupt histories: \(rejected) rejected, \(judged) checked")
     if rejected + judged > 100 { #expect(rejected > 0 && judged > 0) }
   }
 

@@ -282,7 +282,7 @@ import Testing
       if got != want { try #require(Bool(false), "seed \(seed), at the end: \(spec): \(got) instead of \(want)") }
     }
     // A workload would prove little if all or none of its transactions were rejected.
-    #expect(succeeded * 4 > rejected && rejected * 50 > succeeded, "\(succeeded) transactions, \(rejected) refused")
+    #expect(succeeded * 4 > rejected && rejected * 50 > succeeded, "\(succeeded) transactions, \(rejected) rejected")
   }
 
   @Test(arguments: [3, 40, 400], seeds(3))

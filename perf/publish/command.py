@@ -60,7 +60,7 @@ def run() -> None:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Measurements: " + ", ".join(sources()))
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--check", action="store_true", help="measure nothing; fail unless the pages show publishable results of one commit")
-    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks, and with --programs also the HTML report")
+    mode.add_argument("--render", action="store_true", help="measure nothing; rewrite the blocks and the picture, and with --programs also the HTML report")
     mode.add_argument("--only", metavar="NAMES", help="run only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
     parser.add_argument("--etcd", metavar="FILE", type=Path, help="compare with this etcd instead of the newest on PATH or in .venv-test")
