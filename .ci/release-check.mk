@@ -26,7 +26,7 @@ LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|OverlapTests/(checkpointsRun|syncReturns)|TurnTests|DeferredExportTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|OverlapTests/(checkpointsRun|syncIsNotBlocked)|TurnTests|DeferredExportTests
 SIM      = $(TESTED)/needletail-sim
 # These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
@@ -53,7 +53,7 @@ sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 # a process's time limit, and its fifty seeds run the same code.
 sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
-	  --skip '$(LEAKFREE)|/simulatedClustersKeepAllInvariantsUnderEveryFault|/staleReadsAreDetected'
+	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/staleReadsAreDetected'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 
 sanitize-thread: deps-basic .build-toolchain ## Run the concurrent Swift tests under the thread sanitizer
@@ -100,7 +100,7 @@ soak-unit: ## Run the Swift tests with ten times the seeds, and with their asser
 soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/C/run $(LIB)
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
-	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/soak'
+	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/everyCrashInALongRandomWorkload'
 
 soak-kills: build-released build-old-releases ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
 	$(call script,kill) --cycles 20

@@ -66,7 +66,7 @@ struct AsyncTests {
     #expect(try entriesAfterPowerCut(store) == 1)
   }
 
-  @Test func syncMakesPublishedUpdatesDurable() async throws {
+  @Test func anAsyncUpdateSurvivesPowerLossOnlyAfterSyncAsync() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     let result = try await database.updateAsync { update in
@@ -78,7 +78,7 @@ struct AsyncTests {
     #expect(try entriesAfterPowerCut(store) == 1)
   }
 
-  @Test func cancellationEndsOnlyCallsThatHaveNotStarted() async throws {
+  @Test func cancellingATaskAbortsItsQueuedUpdateButNotOneThatIsAlreadyRunning() async throws {
     let database = try open(SimulatedPageStore())
     try await whileBusy(database) { running in
       let waiting = put("cancelled", database)
@@ -108,7 +108,7 @@ struct AsyncTests {
     await #expect(throws: DatabaseError.closed) { try await database.syncAsync() }
   }
 
-  @Test func theAsyncThreadDoesNotKeepTheFileOpen() async throws {
+  @Test func aDatabaseDeinitializedAfterAnAsyncUpdateCanBeReopenedAtOnce() async throws {
     let directory = try TemporaryDirectory()
     for i in 0..<20 {
       let count = try await Database.open(directory.file("db")).updateAsync(.durable) { update in

@@ -34,7 +34,7 @@ struct ClosingTests {
     #expect(try count(Database.open(path)) == 1)
   }
 
-  @Test func releasingADatabaseSavesPublishedUpdates() throws {
+  @Test func deinitializingADatabaseWithoutCloseSavesItsUnsyncedCommits() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     for i in 1...3 {
@@ -92,7 +92,7 @@ struct ClosingTests {
   }
 
   /// A snapshot that is open when the database closes stays intact, and keeps the file open until it ends.
-  @Test func snapshotsOutliveClosing() throws {
+  @Test func aSnapshotStaysReadableAndKeepsTheFileLockedAfterItsDatabaseIsClosed() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -112,7 +112,7 @@ struct ClosingTests {
   }
 
   /// Readers on other threads pin and unpin while the database closes. Each read sees its tree or throws `closed`.
-  @Test func closingIsSafeDuringConcurrentReads() throws {
+  @Test func readsThatRaceWithCloseEitherFailOrSeeTheCommittedKeyCount() throws {
     let directory = try TemporaryDirectory()
     for round in 0..<20 {
       let path = directory.file("db\(round)")

@@ -150,7 +150,7 @@ struct CorruptionTests {
 
   /// A key outside the tree's prefix changes both spines. Corruption on the second must be detected before the first
   /// changes.
-  @Test func aPutThatHitsCorruptionWhileShorteningTheTreePrefixChangesNothing() throws {
+  @Test func aPutOutsideTheTreesCommonKeyPrefixThatHitsACorruptLeafFailsWithoutEffect() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "spine", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }

@@ -99,16 +99,22 @@ struct CrashTests {
   }
 
   /// Batches spill to the file in parts, and a crash interrupts each write.
-  @Test(arguments: seeds(4)) func aCrashDuringASpillRecoversACheckpoint(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aCrashWhileATransactionWritesDirtyPagesBeforeItsCommitRecoversACheckpoint(
+    seed: UInt64
+  ) throws {
     try explore(seed: seed &+ 2000, steps: 7, pageSize: 512, largeValues: seed % 4 == 0, spills: true)
   }
 
   /// Checkpoints that sync in steps, with batches between the steps.
-  @Test(arguments: seeds(4)) func pacedCheckpointsSurviveEveryCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aCrashDuringASpreadCheckpointRecoversThatCheckpointOrThePreviousOneIntact(
+    seed: UInt64
+  ) throws {
     try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
   }
 
-  @Test(arguments: seeds(4)) func checkpointsInsideRandomBatchesSurviveEveryCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aCrashWhileCheckpointsOverlapWriteTransactionsRecoversAnIntactCheckpoint(seed: UInt64)
+    throws
+  {
     try explore(
       seed: seed &+ 4000, steps: 6, pageSize: 512, largeValues: false, spills: seed % 4 != 0, isPaced: seed % 2 == 0,
       overlaps: true)
@@ -188,7 +194,7 @@ struct CrashTests {
 
   /// Checks at least NEEDLETAIL_IMAGES crash images, and prints their number.
   @Test(.enabled(if: setting("NEEDLETAIL_IMAGES") != nil, "NEEDLETAIL_IMAGES is not set"))
-  func soakRecoversEveryCrashImage() throws {
+  func everyCrashInALongRandomWorkloadRecoversTheLastCompletedOrInProgressCheckpoint() throws {
     let wanted = setting("NEEDLETAIL_IMAGES") ?? 0
     let first = seeds(1)[0] &+ 10_000
     var (images, deeper, violations, seed) = (0, 0, 0, first)

@@ -74,7 +74,7 @@ struct DeleteRangeTests {
     #expect(Double(report.trees[0].leafPages + report.trees[0].branchPages) < used * 3 + 12)
   }
 
-  @Test func emptyAndUnboundedRangesDeleteTheRightCount() throws {
+  @Test func deleteRangeDeletesNothingForAnEmptyRangeAndTreatsANilBoundAsUnbounded() throws {
     let database = try Database(store: SimulatedPageStore(), path: "range", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }
     try database.write { batch in

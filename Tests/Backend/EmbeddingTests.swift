@@ -62,7 +62,7 @@ struct EmbeddingTests {
   }
 
   /// A reader caches the tree that it used last. The cache must not be used after the tree has changed or was dropped.
-  @Test func aReaderSeesUpdatesAndDropsOfATreeThatItHasCached() throws {
+  @Test func aReusedReaderSeesThatATreeItReadBeforeWasUpdatedDroppedOrRecreated() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     let key = bytes("key")

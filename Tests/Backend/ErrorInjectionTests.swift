@@ -12,7 +12,9 @@ struct ErrorInjectionTests {
   }
 
   /// Batches spill to the file in parts. A fault in one part fails the batch.
-  @Test(arguments: seeds(1)) func aFaultInASpillingBatchLeavesARecoverableDatabase(seed: UInt64) throws {
+  @Test(arguments: seeds(1)) func anIOErrorWhileTransactionsWriteDirtyPagesBeforeCommitLeavesTheFileRecoverable(
+    seed: UInt64
+  ) throws {
     try everyOperation(seed &* 2 &+ 1, spills: true)
   }
 

@@ -102,7 +102,7 @@ struct FastPathTests {
     return wrong
   }
 
-  @Test(arguments: pageSizes, seeds(3)) func getsReturnCorrectValuesWhenLookupHintsAreScrambled(
+  @Test(arguments: pageSizes, seeds(3)) func getsReturnTheStoredValuesWhenTheCachedKeyLocationsAreRandomlyCorrupted(
     pageSize: Int, seed: UInt64
   ) throws {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)
@@ -119,7 +119,7 @@ struct FastPathTests {
   }
 
   @Test(arguments: pageSizes, seeds(3))
-  func oldAndNewSnapshotsReadTheirOwnValuesDespiteSharedLookupHints(pageSize: Int, seed: UInt64) throws {
+  func oldAndNewSnapshotsReadTheirOwnValuesAlthoughTheyShareOneKeyLocationCache(pageSize: Int, seed: UInt64) throws {
     var tied = try TiedTree(pageSize: pageSize, seed: seed)
     let (database, tree, probes, old) = (tied.database, tied.tree, tied.probes, tied.entries)
     try database.withSnapshot { snapshot in
@@ -143,7 +143,9 @@ struct FastPathTests {
 
   /// A fallback to the checked path would hide a wrong or slow descent. The keys are stored next to memory that faults.
   @Test(arguments: pageSizes, seeds(3))
-  func eachInstructionSetResolvesKeyHeadTiesWithoutFallback(pageSize: Int, seed: UInt64) throws {
+  func scalarAndSIMDLookupsFindKeysWithEqualKeyHeadsWithoutFallingBackToTheSlowSearch(pageSize: Int, seed: UInt64)
+    throws
+  {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)
     let memory = try GuardedMemory(count: 1 << 16)
     try tied.database.withSnapshot { snapshot in
@@ -182,7 +184,7 @@ struct FastPathTests {
     }
   }
 
-  @Test(arguments: pageSizes, seeds(3)) func fastPathCursorSeeksAndStepsAgreeWithTheCheckedPath(
+  @Test(arguments: pageSizes, seeds(3)) func optimizedAndValidatingCursorsBothReturnEntriesInKeyOrderAfterSeeksAndSteps(
     pageSize: Int, seed: UInt64
   ) throws {
     let tied = try TiedTree(pageSize: pageSize, seed: seed)

@@ -36,7 +36,7 @@ struct FolioTests {
     folios.add(offset: 3 * folio + UInt64(blocks.lowerBound * 4096), count: blocks.count * 4096) { _ in isDirty }
   }
 
-  @Test func aFolioIsWrittenThroughTheMappingOnlyWhileHalfOfItIsDirty() {
+  @Test func writesToAFolioSwitchFromPwriteToMmapWhileAtLeastHalfOfItsBlocksAreDirty() {
     var folios = DirtyFolios(canConfirm: true)
     // The same blocks again make nothing dirty.
     for _ in 0..<4 { write(0..<255, &folios) }
@@ -53,7 +53,7 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func manyWritesToOneBlockSwitchItsFolioToMappedWritesUntilWriteback() {
+  @Test func aFolioSwitchesToMmapWritesAfter512PwritesToTheSame4KiBUntilItIsWrittenBack() {
     var folios = DirtyFolios(canConfirm: true)
     for _ in 0..<512 {
       write(0..<1, &folios)
@@ -65,14 +65,14 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func writesSpreadOverManyBlocksDoNotSwitchAFolioToMappedWrites() {
+  @Test func aThousandPwritesSpreadOverAFifthOfAFolioDoNotSwitchItToMmapWrites() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<100, &folios)
     for _ in 0..<1_000 { folios.noteCall(3) }
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func ifAFoliosDirtyStateIsUnknownMappedWritesNeedABatchOfHalfItsSize() {
+  @Test func withoutCachestatAFolioIsWrittenThroughMmapOnlyIfOneCommitDirtiesAtLeastHalfOfIt() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<300, &folios)
     #expect(folios.allowsStores(3))
@@ -83,7 +83,8 @@ struct FolioTests {
   }
 
   /// A store would make the disk write 2 MiB for each page.
-  @Test(.needsExt4, .needsCachestat) func aFolioSyncedThroughAnotherDescriptorGetsNoMappedWrites() throws {
+  @Test(.needsExt4, .needsCachestat) func aFolioCleanedByFdatasyncOnAnotherDescriptorIsNotRedirtiedThroughMmap() throws
+  {
     try withStore { store in
       try store.grow(to: 4 * folio)
       let other = open("/proc/self/fd/\(store.descriptor)", O_RDONLY)
@@ -101,7 +102,7 @@ struct FolioTests {
     }
   }
 
-  @Test(.needsExt4, .needsCachestat) func aRangeSyncLeavesItsRangeCleanInThePageCache() throws {
+  @Test(.needsExt4, .needsCachestat) func msyncOfAFileRangeLeavesThatRangeCleanInThePageCache() throws {
     try withStore { store in
       try store.grow(to: 2 * folio)
       try [UInt8](repeating: 7, count: 2 * Int(folio)).withUnsafeBytes {
@@ -150,7 +151,7 @@ struct FolioTests {
     }
   }
 
-  @Test(.needsExt4) func sparsePagesAreNotWrittenThroughTheMapping() throws {
+  @Test(.needsExt4) func writesThatDirtyOnlyAnEighthOfEachFolioDoNotGoThroughMmap() throws {
     try withStore { store in
       try store.grow(to: 64 << 20)
       let page = [UInt8](repeating: 7, count: pageSize)
@@ -189,7 +190,7 @@ struct FolioTests {
   }
 
   /// The memory limit is the smallest limit of the process's cgroup and its ancestors, in cgroup v1 and v2.
-  @Test func theMemoryLimitIsTheSmallestCgroupLimit() {
+  @Test func theProcessMemoryLimitIsTheSmallestLimitOfItsCgroupAndThatCgroupsAncestors() {
     func smallest(_ groups: String, _ files: [String: UInt64]) -> UInt64? {
       MemoryLimit.smallest(of: ControlGroup.all(of: "memory", in: groups)) { files[$0] }
     }

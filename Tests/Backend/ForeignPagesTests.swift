@@ -156,7 +156,7 @@ struct ForeignPagesTests {
   }
 
   /// After a lost write of a bitmap page, pages that the trees reach would be allocated as free.
-  @Test func openRejectsTheBitmapOfAnotherCheckpoint() throws {
+  @Test func openRejectsAFileWhosePageAllocationBitmapIsFromAnOlderCheckpoint() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "lost", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }

@@ -31,7 +31,9 @@ struct HugePagesTests {
     ("6.16-rc1", true, true), ("7.0.0", true, true), ("10.1.0", true, true), ("unknown", false, false),
     ("", false, false),
   ])
-  func hugePagesNeedLargeFoliosThatAreWrittenBackByBlock(release: String, onXFS: Bool, onExt4: Bool) {
+  func autoModeRequestsHugePagesOnlyOnTmpfsAndOnXFSOverlayfsOrExt4WithARecentKernel(
+    release: String, onXFS: Bool, onExt4: Bool
+  ) {
     #expect(requests(.xfs, release) == onXFS)
     #expect(requests(.overlay, release) == onXFS)
     #expect(requests(.ext4, release) == onExt4)
@@ -39,7 +41,7 @@ struct HugePagesTests {
     #expect(!requests(.other, release))
   }
 
-  @Test func aKernelWithLargerPagesGetsNoHugePages() {
+  @Test func autoModeRequestsNoHugePagesOnAKernelWith64KiBBasePages() {
     #expect(!HugePages(.auto, on: .xfs, kernel: KernelVersion(7, 0), pageSize: 65536).areRequested)
   }
 
@@ -49,7 +51,7 @@ struct HugePagesTests {
   }
 
   @Test(arguments: HugePages.Setting.allCases)
-  func aReaderFollowsTheWritersHugePageSetting(setting: HugePages.Setting) throws {
+  func aReadOnlyOpenMadvisesItsMappingWithTheWritersHugePageSettingInsteadOfItsOwn(setting: HugePages.Setting) throws {
     let fixture = try SharedFixture()
     HugePages.processSetting = setting
     let opened = Result { try fixture.writer() }

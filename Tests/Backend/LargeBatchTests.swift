@@ -1,5 +1,5 @@
-// Batches that change more than their memory budget. `CrashTests.aCrashDuringASpillRecoversACheckpoint` and
-// `ErrorInjectionTests.aFaultInASpillingBatchLeavesARecoverableDatabase` cover crashes and errors.
+// Batches that change more than their memory budget. `CrashTests.aCrashWhileATransactionWritesDirtyPagesBeforeItsCommitRecoversACheckpoint` and
+// `ErrorInjectionTests.anIOErrorWhileTransactionsWriteDirtyPagesBeforeCommitLeavesTheFileRecoverable` cover crashes and errors.
 
 import Testing
 
@@ -33,7 +33,7 @@ struct LargeBatchTests {
   }
 
   /// A page that is stored after the pages of a spill in flight is still verified on its first read.
-  @Test func aSpillingBatchStillDetectsCorruptPages() throws {
+  @Test func aTransactionThatWroteDirtyPagesBeforeCommitStillDetectsCorruptLeavesThatItReads() throws {
     let patient = try Patient(pageSize: 512, gap: 100)
     for id in patient.find(.leaf).suffix(8) {
       let victim = patient.copy()
@@ -69,7 +69,7 @@ struct LargeBatchTests {
   private struct Abandoned: Error {}
 
   /// The pages that an abandoned batch has written are free again.
-  @Test func anAbandonedBatchFreesItsSpilledPages() throws {
+  @Test func anAbortedTransactionFreesThePagesThatItHadAlreadyWrittenToTheFile() throws {
     let database = try Database(
       store: SimulatedPageStore(), path: "large", options: options(pageSize: 512, spills: true))
     let tree = try database.write { try $0.openTree("t") }

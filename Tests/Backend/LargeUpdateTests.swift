@@ -98,7 +98,7 @@ struct LargeUpdateTests {
     try expect(open(store.powerCut(.none, using: &random)), after)
   }
 
-  @Test func aCursorKeepsItsPlaceWhileItsUpdateSpillsPagesAndCreatesTrees() throws {
+  @Test func aCursorVisitsEachEntryOnceWhileItsTransactionCreatesTreesAndEvictsDirtyPages() throws {
     let database = try open(SimulatedPageStore())
     try database.update { update in
       // A name this long puts a tree into the shared one, where creating another tree moves its entries.
@@ -134,7 +134,7 @@ struct LargeUpdateTests {
     try expect(database, Dictionary(uniqueKeysWithValues: (0..<100).map { (key($0), large) }))
   }
 
-  @Test func aFailedSpillFailsTheUpdate() throws {
+  @Test func aFailedWriteOfEvictedDirtyPagesAbortsTheTransactionEvenIfPutErrorsAreIgnored() throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     let before = try fill(database)
@@ -149,7 +149,7 @@ struct LargeUpdateTests {
   }
 
   /// The deletions touch every leaf before they empty any, and the file has no space for those copies.
-  @Test func deletionsWorkOnAFullDisk() throws {
+  @Test func aTransactionThatTouchesEveryLeafCanDeleteAllKeysOnAFullDisk() throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     store.spaceLimit = store.size

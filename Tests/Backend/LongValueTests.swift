@@ -18,7 +18,7 @@ struct LongValueTests {
 
   /// The values are written, replaced, recovered after a crash and removed by a shrink. The file's groups stay
   /// accounted for.
-  @Test func valuesLongerThanAPageGroupSurviveReopening() throws {
+  @Test func valuesSpanningMorePagesThanOneAllocationBitmapPageCoversSurviveReopening() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     var database = try Database(store: store, path: "long", options: options())
     let tree = try database.write { try $0.openTree("t") }
@@ -55,7 +55,7 @@ struct LongValueTests {
   }
 
   /// The durable checkpoint still has bitmap pages in the tail that a shrink has released.
-  @Test func theFirstLongValueDuringAShrinkIsCrashSafe() throws {
+  @Test func aCrashAfterPuttingAMultiMegabyteValueDuringFileShrinkingLeavesAConsistentFile() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "long", options: options())
     let tree = try database.write { try $0.openTree("t") }
@@ -74,7 +74,9 @@ struct LongValueTests {
   }
 
   /// The layout accounts for each page once, wherever the file ends.
-  @Test(arguments: [512, 4096, 65536]) func theFileLayoutGivesEachPageGroupItsOwnBitmapPages(pageSize: Int) {
+  @Test(arguments: [512, 4096, 65536]) func allocationBitmapPagesAreDistinctLieInsideTheFileAndCoverEveryDataPage(
+    pageSize: Int
+  ) {
     for firstWide in [1, 3] {
       let layout = FileLayout(pageSize: pageSize, firstWide: firstWide)
       let narrow = firstWide * layout.groupPages

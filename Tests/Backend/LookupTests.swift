@@ -59,7 +59,8 @@ struct LookupTests {
       + heads.prefix(40).flatMap { [$0, $0 &- 1, $0 &+ 1] }
   }
 
-  @Test(arguments: seeds(4)) func aKeyHeadSearchReturnsTheNumberOfSmallerKeyHeads(seed: UInt64) {
+  @Test(arguments: seeds(4)) func scalarAndSIMDSearchesOfAPagesSorted8ByteKeyHeadsReturnTheLowerBoundIndex(seed: UInt64)
+  {
     var generator = SeededGenerator(seed)
     for n in Array(0...80) + [127, 128, 240, 255, 256, 257, 271, 272, 273, 600, 3000] {
       let heads = heads(n, &generator)
@@ -151,7 +152,7 @@ struct LookupTests {
   }
 
   @Test(arguments: ["own root", String(repeating: "packed", count: 20)])
-  func containsFindsKeysInUpdatesAndSnapshots(name: String) throws {
+  func theContainsMethodIsTrueOnlyForStoredKeysInBothWriteTransactionsAndSnapshots(name: String) throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     let keys = ["empty", "large", String(repeating: "long", count: 500)]

@@ -146,7 +146,7 @@ import Testing
   }
 
   /// The file grows to the reservation in the options, and no further.
-  @Test func theFileNeverGrowsBeyondItsReservedAddressSpace() throws {
+  @Test func aWriteFailsRatherThanGrowTheFileBeyondTheConfiguredMapSize() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.reservation = 16 << 20

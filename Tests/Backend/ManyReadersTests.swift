@@ -48,7 +48,7 @@ struct ManyReadersTests {
     #expect(database.statistics.pendingBytes < 1 << 20)
   }
 
-  @Test func exceedingTheReaderLimitNamesTheOption() throws {
+  @Test func openingTooManyReadersFailsWithAnErrorThatNamesTheReadersMaxOption() throws {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.readersMax = 40

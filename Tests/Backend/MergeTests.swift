@@ -117,7 +117,8 @@ struct MergeTests {
     }
   }
 
-  @Test(arguments: seeds(2)) func cursorEditsSurviveEveryCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func aCrashDuringATransactionOfCursorEditsRecoversAllOfItsEditsOrNone(seed: UInt64) throws
+  {
     let walks = try Walks(seed: seed, size: 150, dirtyPages: 6)
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
     for move in [Walks.Move.next, .previous] {
@@ -203,7 +204,7 @@ struct MergeTests {
   }
 
   /// The pages at the start of each queue have a short prefix, so they stay when they are empty.
-  @Test func aFileShrinkRelocatesEmptyTreePages() throws {
+  @Test func shrinkingTheFileSucceedsWhenDeletionsHaveLeftPagesWithoutKeysInATree() throws {
     let database = try Database(store: SimulatedPageStore(), path: "keyless", options: options(pageSize: 512))
     func key(_ queue: Int, _ i: Int) -> [UInt8] {
       [UInt8](repeating: UInt8(queue), count: 60) + [UInt8(i >> 8), UInt8(i & 255)]
@@ -222,7 +223,7 @@ struct MergeTests {
     try database.expectSound()
   }
 
-  @Test func aCorruptValueCanBeDeletedOrReplacedUnlessItsHeaderIsWrong() throws {
+  @Test func aValueWithCorruptDataCanBeDeletedOrReplacedButNotOneWithABadOverflowPageHeader() throws {
     let original = try Patient(pageSize: 512)
     let keys = original.entries.filter { $0.value.count > 512 }.keys.sorted(by: lexicographic)
     // The value, and the header's checksum, number, transaction, type and page count.

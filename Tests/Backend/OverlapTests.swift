@@ -43,7 +43,9 @@ struct OverlapTests {
 
   /// `outlasts`: the checkpoint begins inside the update and is written after it.
   @Test(arguments: [(Ending.commit, false), (.commit, true), (.abort, false), (.abort, true), (.kill, false)])
-  func aCheckpointInsideAnUpdateSurvivesEveryCrash(ending: Ending, outlasts: Bool) throws {
+  func aCheckpointBegunDuringAWriteTransactionRecoversNoUncommittedChangesAfterACrash(ending: Ending, outlasts: Bool)
+    throws
+  {
     let (store, explorer) = (SimulatedPageStore(), CrashExplorer(seed: seeds(1)[0], pageSize: 512))
     let database = try Database(store: store, path: "overlap", options: options(pageSize: 512, spills: true))
     var state = ModelState()
@@ -140,7 +142,9 @@ struct OverlapTests {
     try reopened.expectSound()
   }
 
-  @Test(arguments: [false, true]) func syncReturnsWhileCloseAndShrinkWaitForAnOpenUpdate(takesTurns: Bool) throws {
+  @Test(arguments: [false, true]) func syncIsNotBlockedByCloseAndShrinkCallsThatAreWaitingForAWriteTransaction(
+    takesTurns: Bool
+  ) throws {
     let fixture = try SharedFixture()
     let database = try fixture.open { ($0.takesTurns, $0.savesAtClose) = (takesTurns, false) }
     try database.write(generations: 1...1)

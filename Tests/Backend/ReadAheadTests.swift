@@ -16,7 +16,7 @@ import Testing
     return try body()
   }
 
-  @Test func theMappingIsAdvisedAsRandomAccessOnlyWhileTheFileIsLarge() throws {
+  @Test func theMappingHasMadvRandomOnlyWhileTheFileIsTooLargeForMemory() throws {
     try withLarge(12 << 20) {
       let directory = try TemporaryDirectory()
       func open() throws -> FilePageStore {
@@ -42,7 +42,7 @@ import Testing
     }
   }
 
-  @Test func getsInALargeFileDoNotGuessChildPagesFromHints() throws {
+  @Test func getsDoNotSpeculativelyFollowCachedTreePathsInAFileLargerThanMemory() throws {
     let database = try Patient(pageSize: 512).open()
     func guesses() throws -> Bool { try database.withSnapshot { $0.tree(TreeID(0)).pages(gets: 1).guesses } }
     #expect(try guesses())
@@ -50,7 +50,7 @@ import Testing
   }
 
   /// The windows grow and cover every child once, in order, in both directions and from any start.
-  @Test func readAheadWindowsGrowAndCoverEveryChildOnce() {
+  @Test func scanReadaheadDoublesItsWindowUpTo64PagesAndRequestsEachChildOfABranchPageOnce() {
     let memory = UnsafeMutableRawPointer.allocate(byteCount: 4096, alignment: 64)
     defer { memory.deallocate() }
     memset(memory, 0, 4096)

@@ -40,7 +40,9 @@ struct ReclaimTests {
 
   /// A reader may pin the published snapshot at any moment, even between a batch's publication and the reuse of its
   /// freed pages. The published snapshot must therefore be intact during every write.
-  @Test(arguments: seeds(10)) func thePublishedSnapshotStaysIntactDuringWrites(seed: UInt64) throws {
+  @Test(arguments: seeds(10)) func aSnapshotOpenedAtAnyIOOperationOfTheWriterReadsTheLastCommitIntact(seed: UInt64)
+    throws
+  {
     let store = SimulatedPageStore()
     store.poisonsReleased = true
     let database = try Database(
@@ -121,7 +123,7 @@ struct ReclaimTests {
     #expect(database.statistics.pendingBytes == 0)
   }
 
-  @Test func aBitmapHoldsTheSameMembersAsASetAfterRandomEdits() {
+  @Test func thePageBitmapFindsTheSameNextSetBitAndRunLengthAsAReferenceSetAfterRandomEdits() {
     var random = SeededGenerator(12)
     for size in [1, 63, 64, 65, 4095, 4096, 4097, 300_000] {
       var bitmap = Bitmap(count: size / 2)

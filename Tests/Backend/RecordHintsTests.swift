@@ -26,7 +26,7 @@ struct RecordHintsTests {
     try keys.count { try view.value($0)?.starts(with: $0) != true }
   }
 
-  @Test func aGetIgnoresAHintToALeafWithAnotherKeyPrefix() throws {
+  @Test func aGetIgnoresACachedKeyLocationThatPointsToALeafWithAnotherKeyPrefix() throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(1)
     try load(directory.file("db")).withSnapshot { (snapshot) throws in
@@ -38,7 +38,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aWrongHintMarksNoExtraPageAsVerified() throws {
+  @Test func aWrongCachedKeyLocationDoesNotMarkUnrelatedPagesAsChecksumVerified() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db")).close()
     var random = SeededGenerator(1)
@@ -57,7 +57,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func twoTreesWithTheSameKeysRarelyOverwriteEachOthersLookupHints() throws {
+  @Test func twoTreesWithTheSameKeysRarelyEvictEachOthersCachedKeyLocations() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db"), trees: 2).withSnapshot { (snapshot) throws in
       let views = [snapshot.tree(TreeID(0)), snapshot.tree(TreeID(1))]
@@ -69,7 +69,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aTreeGetsAHintRegionOnlyAfterManyGets() throws {
+  @Test func aTreesKeyLocationCacheIsAllocatedOrEnlargedOnlyAfterManyGets() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
     #expect(hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000).count == 0)
@@ -82,7 +82,7 @@ struct RecordHintsTests {
     #expect(hints.buckets(of: TreeID(0), entries: .max, gets: 1 << 40).count == 0)
   }
 
-  @Test func allHintRegionsFitIn32MiB() throws {
+  @Test func theKeyLocationCachesOfAllTreesTogetherFitIn32MiB() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
     #expect(RecordHints.byteCount < 32 << 20)

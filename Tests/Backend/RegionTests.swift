@@ -18,7 +18,7 @@ struct RegionTests {
 
   private func regions(_ pages: [PageID]?) -> Set<Int> { Set((pages ?? []).map { Int($0) / Self.region }) }
 
-  @Test func pagesAreAllocatedFromTheEmptiestRegionFirst() throws {
+  @Test func pageAllocationUsesUpThe2MiBFileRangeWithTheMostFreePagesFirst() throws {
     var free = try full()
     for (region, count) in [(1, 100), (2, 300), (3, 10)] {
       for i in 0..<count { free.release(PageID(region * Self.region + i), count: 1) }
@@ -29,7 +29,7 @@ struct RegionTests {
     #expect(free.allocate(11) == nil && regions(free.allocate(10)) == [3])
   }
 
-  @Test func pageAllocationPrefersAnAlreadyDirtyRegionWithEnoughFreePages() throws {
+  @Test func pageAllocationPrefersAnAlreadyDirty2MiBFileRangeUnlessItHasVeryFewFreePages() throws {
     var free = try full()
     free.release(PageID(2 * Self.region), count: 100)
     #expect(regions(free.allocate(100)) == [2])
@@ -45,7 +45,7 @@ struct RegionTests {
     #expect(regions(free.allocate(50)) == [1])
   }
 
-  @Test func smallDurableCommitsTakeAdjacentPagesOfOneRegion() throws {
+  @Test func smallAllocationsPreferAdjacentPagesAndStayInOne2MiBFileRangeAcrossCheckpoints() throws {
     var free = try full()
     for (first, count) in [(512, 1), (514, 2), (520, 6)] { free.release(PageID(first), count: count) }
     #expect(free.allocate(3) == [520, 521, 522])
@@ -58,7 +58,9 @@ struct RegionTests {
   }
 
   /// A file that is being shrunk allocates nothing from its tail, wherever the tail begins.
-  @Test(arguments: [2 * 512, 2 * 512 + 100]) func noPageIsAllocatedBeyondAShrinkLimit(_ end: Int) throws {
+  @Test(arguments: [2 * 512, 2 * 512 + 100]) func noPageIsAllocatedFromTheFileTailThatIsAboutToBeTruncated(_ end: Int)
+    throws
+  {
     var free = try full()
     free.release(PageID(Self.region), count: 3 * Self.region)
     free.forbid(from: end)

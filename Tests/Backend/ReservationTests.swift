@@ -8,7 +8,7 @@ import Testing
 struct ReservationTests {
   /// Less than half of the limit is free, so the first reservation fails. A reservation of 1 TiB fails likewise with
   /// 39-bit addresses.
-  @Test func openReservesLessUnderAnAddressSpaceLimit() throws {
+  @Test func openFallsBackToASmallerMapSizeWhenRlimitASForbidsTheDefault() throws {
     let directory = try TemporaryDirectory()
     let resource = __rlimit_resource_t(RLIMIT_AS.rawValue)
     var before = rlimit()

@@ -168,7 +168,7 @@ struct ScrubTests {
   }
 
   /// A small database under steady writes has no synced region when the scrub looks.
-  @Test func aScrubEventuallyVerifiesARegionThatAlwaysHasUnsyncedWrites() throws {
+  @Test func aScrubStopsPostponingAFileRangeThatHasUnsyncedWritesAfterEveryCheckpoint() throws {
     var options = options(pageSize: 512)
     options.regionBytes = 2 << 20
     let database = try Database(store: SimulatedPageStore(), path: "busy", options: options)
@@ -241,7 +241,7 @@ struct ScrubTests {
   }
 
   /// Only readers of old snapshots are reported, with the bytes that they hold.
-  @Test func onlyReadersOfOldSnapshotsAreReportedAsHoldingPages() throws {
+  @Test func theListOfReadersThatBlockPageReuseIncludesOnlyReadersOfOutdatedSnapshots() throws {
     var random = SeededGenerator(1)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "readers", options: options(pageSize: 512))

@@ -83,7 +83,7 @@ struct ShrinkTests {
   }
 
   /// Writers that need the space get it, at any moment.
-  @Test func aShrinkYieldsToWritersThatNeedTheSpace() throws {
+  @Test func shrinkingTheFileGivesUpWhenConcurrentWritesNeedTheSpaceThatItWouldTruncate() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "needed", options: options(pageSize: 4096))
     let tree = try database.write { try $0.openTree("t") }

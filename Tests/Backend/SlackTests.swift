@@ -51,7 +51,7 @@ struct SlackTests {
     }
   }
 
-  @Test func slackGathersScatteredOverwritesInFewRegions() throws {
+  @Test func preallocatedFreeSpaceMakesRandomOverwritesDirtyFewerRangesOfTheFile() throws {
     let (tight, loose) = (try Loaded(slack: 0), try Loaded(slack: 1))
     #expect(loose.ratio < 1.35)
     try loose.churn(batches: 50, of: 100)
@@ -62,7 +62,7 @@ struct SlackTests {
     #expect(try loose.database.check().isClean)
   }
 
-  @Test func noWriteFailsForLackOfSlackOnAFullDisk() throws {
+  @Test func overwritesSucceedOnAFullDiskAlthoughExtraFreeSpaceCannotBePreallocated() throws {
     let loaded = try Loaded(slack: 1)
     loaded.store.spaceLimit = loaded.store.size
     try loaded.churn(batches: 10)
@@ -72,7 +72,7 @@ struct SlackTests {
     #expect(loaded.ratio > 1.35, "room is taken when it is back")
   }
 
-  @Test func aShrinkReleasesSlackDespiteConcurrentWrites() throws {
+  @Test func shrinkingTheFileReleasesPreallocatedFreeSpaceDespiteConcurrentWrites() throws {
     let loaded = try Loaded(slack: 3)
     try loaded.churn(batches: 12)
     #expect(loaded.ratio > 1.35)
@@ -87,7 +87,7 @@ struct SlackTests {
     #expect(report.outcome == .shrunk && loaded.ratio < 1.25)
   }
 
-  @Test func aDurableCommitSyncsTwice() throws {
+  @Test func aSmallDurableCommitIssuesExactlyTwoSyncsWhenFreeSpacePreallocationIsEnabled() throws {
     let loaded = try Loaded(slack: 1)
     var syncs = 0
     loaded.store.observer = { if $0 == .sync { syncs += 1 } }

@@ -12,7 +12,7 @@ struct SpillBudgetTests {
     return budget
   }
 
-  @Test func theDirtyPageLimitGrowsOnlyWhileEditsRevisitSpilledPages() {
+  @Test func aTransactionsDirtyPageLimitDoublesOnlyWhenManyEvictedPagesAreDirtiedAgain() {
     var budget = SpillBudget(bytes: nil, pageSize: 4096, memory: 1 << 40)
     var fixed = SpillBudget(dirtyBytes: 32 << 20, pageSize: 4096)
     for (returns, limit) in [(0, 32), (5, 32), (500, 64), (0, 64), (500, 128)] {
@@ -33,7 +33,7 @@ struct SpillBudgetTests {
     #expect(grown(bytes: .max).limit > 1 << 40)
   }
 
-  @Test func aSpillWritesOnlySomePagesAndBlocksEditsOnlyIfOverTheMemoryBudget() {
+  @Test func editsWaitForDirtyPageEvictionOnlyIfThePagesBeingWrittenExceedTheMemoryBudget() {
     let budget = grown()
     #expect(budget.excess(treePages: budget.limit) == 6 * mebibyte && budget.excess(treePages: 100) == 0)
     #expect(budget.isExceeded(treePages: 1, valuePages: 7 * mebibyte))

@@ -91,7 +91,7 @@ struct TreeStatisticsTests {
   }
 
   /// The dump shows every page of an intact file as valid and with its kind. Keys and values are readable.
-  @Test func aPageDumpDescribesIntactPages() throws {
+  @Test func aPageDumpOfAnIntactFileShowsPageTypesKeysAndValuesAndReportsNoDamage() throws {
     var random = SeededGenerator(1)
     let (database, store, _) = try database(&random)
     try database.put("text", Array("greeting".utf8), Array("hello \"you\"\n".utf8))

@@ -12,7 +12,9 @@ struct VerifiedReadTests {
   }
 
   /// A value in a leaf and one in an overflow run, each with one bit flipped on disk.
-  @Test(arguments: [20, 20_000]) func aVerifiedReadDetectsAFlippedBit(length: Int) throws {
+  @Test(arguments: [20, 20_000]) func readingAValueWithAFlippedBitThrowsCorruptWhenChecksumVerificationIsEnabled(
+    length: Int
+  ) throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)

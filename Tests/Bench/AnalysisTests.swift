@@ -44,13 +44,15 @@ struct ResultIdentityTests {
     #expect(try analysis(run(one), run(other)).repetitions == [5, 5])
   }
 
-  @Test(arguments: differences) func resultsThatLackASettingArePooledWithResultsThatRecordIt(one: String, _: String)
+  @Test(arguments: differences) func benchmarkRunsCountAsRepetitionsOfEachOtherIfOnlyOneRecordsAGivenSetting(
+    one: String, _: String
+  )
     throws
   {
     #expect(try analysis(run(""), run(one)).repetitions == [10])
   }
 
-  @Test func aResultWithoutAFileSystemTakesTheOneInItsRunsHeader() throws {
+  @Test func aBenchmarkResultThatNamesNoFileSystemInheritsItFromTheHeaderLineOfItsRun() throws {
     let found = try analysis(run("", header: #""filesystem": "ext4""#), run(#""filesystem": "tmpfs""#))
     #expect(found.configurations == ["a (ext4)", "a (tmpfs)"])
   }
@@ -61,7 +63,7 @@ struct ResultIdentityTests {
     #expect(Metric.size.value(["engine": "lmdb", "file_bytes": 9.0]) == 9)
   }
 
-  @Test func workloadsOfDifferentDurationsAreReportedUnderOneConfiguration() throws {
+  @Test func aBenchmarkedServerIsListedOnceEvenIfItsWorkloadsRanForDifferentDurations() throws {
     let found = try analysis(run(#""conditions": {"seconds": "1"}"#, #""test": "put", "conditions": {"seconds": "2"}"#))
     #expect(found.configurations == ["a"])
   }
@@ -74,7 +76,7 @@ struct SummaryTests {
     #expect(text.contains("median latency relative to a") && text.contains("39×  slower than a, sure"))
   }
 
-  @Test func closedLoopResultsAreRankedByThroughputRelativeToTheFirstLabel() throws {
+  @Test func theBenchmarkSummaryShowsThroughputRelativeToTheFirstServerListedInTheRunHeader() throws {
     let found = try analysis(run("", #""label": "b", "ops_per_s": 101"#, header: #""labels": ["b", "a"]"#))
     let text = found.summary(withRankings: false)
     #expect(text.contains("throughput relative to b") && text.contains("3×  fastest"))

@@ -31,7 +31,7 @@ struct MachineTests {
     #expect(!CPUTime.isKernelThread(stat: "92 (short) S"))
   }
 
-  @Test func hugePageUsageCountsOnlyTheStoresFilesAndNoDuplicateMappings() {
+  @Test func hugePageUsageCountsOnlyFilesInTheDataDirectoryAndAFileMappedForReadAndWriteOnce() {
     let mappings = [
       ("r--s", "/my data/a/tree", 4096), ("r--s", "/my data/a/tree", 2048), ("rw-s", "/my data/a/tree", 2048),
       ("r--s", "/my data/ab/tree", 8192), ("r-xp", "/usr/bin/program", 65536),

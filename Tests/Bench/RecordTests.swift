@@ -56,7 +56,7 @@ struct DataFileTests {
 }
 
 struct GeneratedRecordTests {
-  @Test(arguments: RecordShape.allCases) func generatedDatasetsHaveDistinctKeysOrAlternatePresentAndAbsentKeys(
+  @Test(arguments: RecordShape.allCases) func precomputedBenchmarkKeysAreDistinctAndComputedOnesExistOnlyForEvenNumbers(
     shape: RecordShape
   )
     throws

@@ -36,7 +36,7 @@ private final class Rig {
 }
 
 struct RunnerTests {
-  @Test func allConfigurationsRunAWorkloadBeforeTheNextWorkloadStarts() throws {
+  @Test func aBenchmarkRunsEachWorkloadOnAllComparedServersBeforeTheNextWorkload() throws {
     let rig = Rig()
     let steps = [("get", 2), ("put", 1)].map { test, count in
       Step(title: test, repetitions: count, trials: ["a", "b"].map { rig.trial($0, test: test) })
@@ -45,7 +45,7 @@ struct RunnerTests {
     #expect(zip(rig["test"], rig["rep"]).map(+) == ["get1", "get1", "put1", "put1", "get2", "get2"])
   }
 
-  @Test func everyConfigurationRunsFirstInSomeRepetition() throws {
+  @Test func eachComparedServerIsBenchmarkedFirstInAtLeastOneRepetition() throws {
     let rig = Rig()
     try rig.run(rig.trial("a"), rig.trial("b"), rig.trial("c"), repetitions: 20)
     #expect(Set((0..<20).map { rig["label"][3 * $0] }).count == 3)
@@ -61,7 +61,7 @@ struct RunnerTests {
     #expect(rig["ops_per_s"] == [kept] && rig["tries"] == [tries])
   }
 
-  @Test func aNoisyMeasurementMarkedAsUnrepeatableIsNotRetried() throws {
+  @Test func aNoisyBenchmarkMeasurementIsNotRetriedIfASecondAttemptWouldDoDifferentWork() throws {
     let rig = Rig()
     var trial = rig.trial("a") { _ in 0.5 }
     (rig.runner.repeatsDisturbed, trial.isRepeatable) = (true, false)
@@ -76,7 +76,7 @@ struct RunnerTests {
     #expect(rig["rep"] == ["1", "1", "2", "2"] && rig.marks == [false, false, false, true])
   }
 
-  @Test func onlyTheLastResultOfTheLastDatasetMarksTheRunAsFinished() throws {
+  @Test func onlyTheLastResultLineOfABenchmarkRunHasTheFinishedFlag() throws {
     let rig = Rig()
     var limited = rig.trial("a")
     limited.isPossible = { rig.attempts < 3 }

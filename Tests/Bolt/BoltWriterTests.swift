@@ -96,7 +96,7 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
     #expect(nodes.allSatisfy { $0.flags == 2 })
   }
 
-  @Test func aFileWithoutBucketsHasOneNode() throws {
+  @Test func aFileWithoutBucketsHasExactlyOnePageBesidesItsMetaAndFreelistPages() throws {
     #expect(try roundTrip([]).count == 1)
   }
 

@@ -131,7 +131,7 @@ import Testing
     }
   }
 
-  @Test func inputThatIsNoHistoryIsRejected() throws {
+  @Test func theLinearizabilityCheckerRejectsEmptyMalformedUnreadableAndOversizedInput() throws {
     #expect(rejection("")?.reason == "the file is empty")
     #expect(rejection("\n \n\t\n")?.reason == "the file is empty")
     #expect(rejection("\nhello\n")?.line == 2)

@@ -5,7 +5,7 @@ import NeedletailClient
 import Testing
 
 @Suite struct ClientTests {
-  @Test func convenienceMethodsPutGetAndDeleteStringKeys() async throws {
+  @Test func theClientsStringKeyGetReturnsWhatWasPutAndDeleteReportsWhetherTheKeyExisted() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try Client(endpoints: [server.endpoint])
@@ -53,7 +53,9 @@ import Testing
   }
 
   /// The client's thread sleeps without a deadline, and has to learn of the one that the call brings.
-  @Test(.timeLimit(.minutes(1))) func callOnAnIdleConnectionTimesOut() async throws {
+  @Test(.timeLimit(.minutes(1))) func anUnansweredCallTimesOutEvenIfItsConnectionWasIdleWithNoTimerPending()
+    async throws
+  {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try await idleClient(of: server, timeout: .seconds(1))

@@ -89,7 +89,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(bytes == 24 << 20)
   }
 
-  @Test func aConnectionWorksOverAUnixSocket() throws {
+  @Test func aClientConnectionCompletesAPutOverAUnixSocket() throws {
     let server = try FakeServer(unixPath: "/tmp/needletail-client-test-\(UUID().uuidString).sock")
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)
@@ -135,7 +135,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
   }
 
   /// The error that the server sends before it closes reaches the caller.
-  @Test func aConnectionErrorOnStreamZeroReachesTheCaller() throws {
+  @Test func aClientThatSendsAnOversizedRequestGetsTheServersErrorBeforeTheDisconnect() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let connection = try ClientConnection.connect(to: server.endpoint, deadline: soon)

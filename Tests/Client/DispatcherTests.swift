@@ -20,7 +20,7 @@ private func get(_ key: String) -> RangeRequest { RangeRequest(.key(bytes(key)))
 private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key: bytes(key), value: bytes(value)) }
 
 @Suite struct DispatcherTests {
-  @Test func keyValueCallsReturnTheirResultsAndCarryADeadline() throws {
+  @Test func clientRangeCallsSelectTheRequestedKeysAndEveryKeyValueRequestCarriesADeadline() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -248,7 +248,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     }
   }
 
-  @Test func callAllReturnsAResultForEachEndpoint() throws {
+  @Test func aCallToAllEndpointsReturnsTheLiveOnesResponseAndAnErrorForTheUnreachableOne() throws {
     let (alive, dead) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()

@@ -63,7 +63,7 @@ import Testing
     #expect(KeyRange.key([5]).bounds == ([5], []))
   }
 
-  @Test func deadlineArithmeticRoundsUpAndSaturates() {
+  @Test func timeoutsRoundUpToWholeMillisecondsAndSaturateInsteadOfOverflowing() {
     let start = Instant(nanoseconds: 1_000)
     #expect(start + .seconds(1) == Instant(nanoseconds: 1_000_001_000))
     #expect(start + .seconds(Int64.max) == .never)

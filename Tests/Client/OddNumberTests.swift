@@ -27,7 +27,9 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
 }
 
 @Suite struct OddNumberTests {
-  @Test(arguments: edges) func aWatchAcceptsExtremeRevisions(_ revision: Int64) async throws {
+  @Test(arguments: edges) func aClientWatchDeliversResponsesWithNonPositiveAndInt64MaxRevisionsUnchanged(
+    _ revision: Int64
+  ) async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -55,7 +57,9 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
   }
 
   /// Acquires and releases a lock, whatever revision the server reports.
-  @Test(arguments: edges) func aLockAcceptsExtremeRevisions(_ revision: Int64) async throws {
+  @Test(arguments: edges) func theClientLocksAndUnlocksEvenIfTheServerReportsANonPositiveOrInt64MaxRevision(
+    _ revision: Int64
+  ) async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in
@@ -84,7 +88,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     try await session.close()
   }
 
-  @Test func aTransactionAcceptsTheMaximumRevision() async throws {
+  @Test func aClientTransactionCompletesEvenIfTheServerReportsRevisionInt64Max() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in

@@ -66,7 +66,7 @@ extension FakeServer {
     #expect(try settles(on: [0, 6, 0], .range) { _ = try client.range(get) })
   }
 
-  @Test func frozenServerGetsNoWrite() throws {
+  @Test func theClientSendsNoPutToAnEndpointThatAcceptsConnectionsButNeverResponds() throws {
     servers[0].onRequest { _ in .ignore }
     options.patience = .milliseconds(10)
     _ = try makeClient().put(put)

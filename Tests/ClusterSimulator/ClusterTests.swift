@@ -11,7 +11,7 @@ import Testing
   /// 320 seeds run more than a million steps.
   private static let all = seeds(320)
 
-  @Test func simulatedClustersKeepAllInvariantsUnderEveryFault() {
+  @Test func aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault() {
     var (faults, coverage) = (FaultCounts(), CoreCoverage())
     var steps = 0
     var answered = 0
@@ -33,22 +33,23 @@ import Testing
     #expect(coverage.missingSteps == [])
   }
 
-  /// For `make test`, which leaves `simulatedClustersKeepAllInvariantsUnderEveryFault` to `make test-full`.
-  @Test func fiftySimulatedClustersKeepAllInvariants() {
+  /// For `make test`, which leaves `aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault` to `make test-full`.
+  @Test func aSimulatedClusterStaysLinearizableUnderRandomFaultsForFiftySeeds() {
     for seed in 1...50 as ClosedRange<UInt64> {
       #expect(SimulationReport.run(seed: seed).failure == nil, "needletail-sim shrink \(seed)")
     }
   }
 
   /// With this seed, the only voter crashes while it promotes a learner that has the longer log.
-  @Test func aLeaderIsElectedAfterACrashDuringAPromotion() {
+  @Test func aClusterRecoversWhenItsOnlyVoterCrashesWhilePromotingALearnerWithALongerLog() {
     var settings = ClusterSettings()
     settings.seconds = 10
     #expect(SimulationReport.run(seed: 242_462_743, settings: settings).failure == nil)
   }
 
   /// For `make quick`.
-  @Test(arguments: [1, 2] as [UInt64]) func twoSimulatedClustersKeepAllInvariants(seed: UInt64) {
+  @Test(arguments: [1, 2] as [UInt64]) func aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds(seed: UInt64)
+  {
     #expect(SimulationReport.run(seed: seed).failure == nil)
   }
 

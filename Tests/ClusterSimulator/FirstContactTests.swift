@@ -123,7 +123,8 @@ private final class InitialMember {
 
 @Suite struct FirstContactTests {
   @Test(arguments: [PeerRejection.Code.wiped, .removed, .otherOrigin])
-  func aMemberWithoutDataExitsWheneverOnePeerRejectsIt(code: PeerRejection.Code) throws {
+  func anEmptyMemberExitsOnEveryStartIfAPeerReportsItWipedRemovedOrFromAnotherSnapshot(code: PeerRejection.Code) throws
+  {
     let member = try InitialMember()
     for _ in 0..<3 {
       member.accepted(by: member.peer)
@@ -136,7 +137,7 @@ private final class InitialMember {
     }
   }
 
-  @Test func aRejectedMemberCanJoinAfterARestart() throws {
+  @Test func aMemberRejectedAsWipedCampaignsAfterItsRestartIfAllPeersThenAcceptItsHandshake() throws {
     let member = try InitialMember()
     member.rejected(.wiped)
     try member.restart()
@@ -146,20 +147,21 @@ private final class InitialMember {
   }
 
   /// Rejections from a quorum of wiped members would stop the survivor.
-  @Test func aMemberWithoutDataExitsWithoutReplyIfAPeerKnowsItByAnotherDiskID() throws {
+  @Test func anEmptyMemberExitsAndSendsNothingIfAPeerListsItWithAnotherDataDirectory() throws {
     let member = try InitialMember()
     member.listed(withDisk: 2)
     #expect(member.error != nil && member.sent.isEmpty)
   }
 
-  @Test func aMemberWithoutDataKeepsRunningIfAPeerKnowsNoEarlierDiskIDForIt() throws {
+  @Test func anEmptyMemberKeepsRunningIfARestoredPeerHasNoDataDirectoryOnRecordForIt() throws {
     let member = try InitialMember()
     member.listed(withDisk: 0)
     member.rejected(.otherOrigin, history: 0)
     #expect(member.error == nil)
   }
 
-  @Test(arguments: [MessageType.preVote, .vote]) func aMemberWithoutDataVotesOnceAllPeersAcceptIt(type: MessageType)
+  @Test(arguments: [MessageType.preVote, .vote])
+  func anEmptyMemberVotesOnlyAfterEveryPeerHasAcceptedItsConnectionHandshake(type: MessageType)
     throws
   {
     let member = try InitialMember()
@@ -171,7 +173,7 @@ private final class InitialMember {
     #expect(member.messages.map(\.reject) == [false])
   }
 
-  @Test(arguments: [true, false]) func aMemberWithoutDataStopsWaitingForASilentPeerButExitsIfRejectedLater(
+  @Test(arguments: [true, false]) func anEmptyMemberDelaysItsCampaignOnlyFiveSecondsForAPeerThatAnswersNoHandshake(
     preVote: Bool
   ) throws {
     let member = try InitialMember(preVote: preVote)
@@ -184,7 +186,8 @@ private final class InitialMember {
     #expect(member.error != nil)
   }
 
-  @Test(arguments: [true, false]) func aRestoredOrNonEmptyMemberCampaignsEvenIfAPeerRejectsItAsWiped(isRestored: Bool)
+  @Test(arguments: [true, false])
+  func aMemberWithLogEntriesOrRestoredDataCampaignsEvenIfAPeerClaimsItLostItsDataDirectory(isRestored: Bool)
     throws
   {
     let member = try InitialMember(isRestored: isRestored)
@@ -200,7 +203,7 @@ private final class InitialMember {
   }
 
   /// The core's own write of the record may never complete.
-  @Test func theFirstHistoryRecordOfARestoredMemberListsItsPeers() throws {
+  @Test func aMemberRestoredFromASnapshotSavesItsMemberListInItsDataDirectoryAtFirstStart() throws {
     let member = try InitialMember(isRestored: true)
     #expect(member.directory.history?.members.count == 3)
   }

@@ -17,7 +17,7 @@ import Testing
     } catch { return true }
   }
 
-  @Test func conflictingLeadersVotesAndEntriesViolateInvariants() throws {
+  @Test func theSafetyCheckerReportsTwoLeadersOrVotesInATermAndDifferentEntriesAtAnIndex() throws {
     var invariants = ClusterInvariants(ConfigState(voters: [1, 2, 3]))
     try invariants.check(leader: 1, term: 2)
     try invariants.check(leader: 1, term: 2)
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func theAuthOracleRejectsAccessToDataNewerThanThePermissionsRevocation() {
+  @Test func theAuthCheckerPermitsAccessOnlyIfTheCallerHadPermissionAtOrAfterTheGivenLogIndex() {
     var auth = AuthOracle()
     let user = Proposer.user(Caller(.certificate, Array("ann".utf8), revision: 0))
     for (place, change) in [AuthChange.grantRoot("ann"), .enable, .revokeRoot("ann")].enumerated() {
@@ -76,7 +76,7 @@ import Testing
     #expect(auth.mayHavePermitted(user, since: 30))
   }
 
-  @Test func aConfigStateRoundTripsAndRejectsInvalidLengths() {
+  @Test func anEncodedRaftConfStateRoundTripsAndFailsToDecodeIfTruncatedOrItsCountsAreTooLarge() {
     let states = [
       ConfigState(), ConfigState(voters: [1, .max]),
       ConfigState(voters: [4], votersOutgoing: [1, 2, 3], learners: [5, 6], learnersNext: [1], autoLeave: true),
@@ -100,7 +100,7 @@ import Testing
 
   private func rejection(_ error: MVCCError) -> Result<[UInt8], StatusError> { .failure(StatusError(error)) }
 
-  @Test func theStoreOracleAcceptsOnlyThePredictedResponses() throws {
+  @Test func theResponseCheckerReportsARevisionOrErrorThatDiffersFromItsModelOfTheStore() throws {
     var oracle = StoreOracle()
     func put(_ key: UInt8, lease: Int64 = 0) -> ClusterCommand {
       ClusterCommand(id: 1, key: [key], kind: .put(value: [9], lease: lease))

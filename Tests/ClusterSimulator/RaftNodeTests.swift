@@ -135,7 +135,7 @@ import Testing
     #expect(throws: RecoveryError.logGap(applied: 0, found: 10)) { try open(disk.crashImage { _ in false }) }
   }
 
-  @Test func aMemberThatLostItsLogVotesAsIfItStillHadIt() throws {
+  @Test func aMemberThatLostItsLogDeniesItsVoteToCandidatesBehindThatLogsLastEntry() throws {
     let disk = try afterDamage(at: 4096 + 9)
     let replica = try start(disk)
     #expect(replica.standing.lastIndex == 0 && !replica.raft.isPromotable)
@@ -149,7 +149,7 @@ import Testing
     #expect(try open(disk.crashImage { _ in false }).termFile.promised == nil)
   }
 
-  @Test func aMemberThatLostALogOfUnknownLengthVotesOnlyForLogsOfALaterTerm() throws {
+  @Test func aMemberUnsureWhereItsLostLogEndedVotesOnlyForCandidatesWithEntriesOfALaterTerm() throws {
     let replica = try start(try afterDamage(at: 9))
     #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
     #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
@@ -167,7 +167,7 @@ import Testing
     #expect(try open(disk).termFile.promised == LogMark(index: .max, term: 5))
   }
 
-  @Test func noNewTermIsWrittenWhileTheDiskIsStalled() throws {
+  @Test func aMemberPersistsANewerRaftTermOnlyAfterItsStalledDiskWriteCompletes() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     disk.isEager = { false }
@@ -180,7 +180,7 @@ import Testing
     #expect(replica.termFile.term == 6)
   }
 
-  @Test func theTermFileSurvivesCorruptionOfEitherCopy() throws {
+  @Test func thePersistedRaftTermIsReadableWithOneOfItsTwoCopiesCorruptButNotWithBoth() throws {
     let disk = try afterDamage(at: 9)
     let (sound, bytes) = (try TermFile(disk), try #require(disk.contents("term")))
     for places in [[17], [4096 + 17], [17, 4096 + 17]] {
@@ -191,7 +191,7 @@ import Testing
     }
   }
 
-  @Test func aSoleVoterNeedsReadIndexOnceItProposesAMembershipChange() throws {
+  @Test func aSoleVoterStopsSkippingReadIndexForLinearizableReadsOnceItProposesAMembershipChange() throws {
     var table = MemberTable()
     table.config = ConfigState(voters: [1])
     var (lifecycle, effects) = (Lifecycle(1, table, authRecovery: nil, hasState: true), Effects())
@@ -213,7 +213,7 @@ import Testing
   }
 
   /// The sender proposes again when it learns of a later term, so the original must not reach that term's log too.
-  @Test func aProposalOfAnotherTermIsDropped() throws {
+  @Test func aForwardedProposalSentInAnEarlierTermThanTheReceiversIsDropped() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5)
     let proposal = Message(.propose, to: 1, from: 3, logTerm: 4, entries: [Entry(data: [1])])

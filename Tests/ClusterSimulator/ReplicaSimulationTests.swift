@@ -3,7 +3,7 @@ import Testing
 @testable import NeedletailClusterSimulator
 
 @Suite struct ReplicaSimulationTests {
-  @Test func simulatedReplicasKeepAllInvariants() {
+  @Test func aSimulatedReplicaMatchesItsUpstreamAndStaysLinearizableUnderRandomFaults() {
     var counts: [String: Int] = [:]
     for seed: UInt64 in 1...200 {
       let simulation = ReplicaSimulation(seed: seed)

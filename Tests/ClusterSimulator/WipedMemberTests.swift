@@ -26,7 +26,9 @@ extension SimulatedCluster {
 
 struct WipedMemberTests {
   /// The wiped member and the removed one have no state, and are two of the three members in their flags.
-  @Test(arguments: seeds(8)) func aWipedMemberFormsNoQuorumWithARemovedOneThatNeverJoined(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func aWipedMemberExitsInsteadOfFormingAQuorumWithAnEmptyMemberRemovedBeforeItsFirstStart(
+    seed: UInt64
+  ) throws {
     let cluster = try SimulatedCluster.scripted(from: seed)
     let (survivor, wiped, absent) = (cluster.members[0], cluster.members[1], cluster.members[2])
     for member in [survivor, wiped] { try cluster.start(member) }

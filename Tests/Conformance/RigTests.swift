@@ -12,7 +12,7 @@ import Testing
 
   /// An error of a command in the input is printed, and the next command runs. An error of the first command ends the
   /// input.
-  @Test func anErrorEndsAScriptBlockOnlyIfItsFirstCommandFailed() {
+  @Test func inARaftDataDrivenTestAnErrorSkipsTheRestOfTheInputOnlyIfTheFirstCommandFailed() {
     check(
       """
       log-level error
@@ -38,7 +38,7 @@ import Testing
   }
 
   /// A subtest only divides a file.
-  @Test func subtestMarkersDoNotAffectAScriptsOutput() {
+  @Test func subtestDirectivesInARaftDataDrivenTestProduceNoOutput() {
     check(
       """
       subtest one

@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailMember
 
 struct BootTimeConverterTests {
-  @Test func aProbesSendTimeExcludesASuspendThatHappenedWhileItWasInFlight() {
+  @Test func aMonotonicTimestampFromBeforeASuspendConvertsToBootTimeWithoutTheSuspendedTime() {
     var clock = BootTimeConverter(.init(boot_ns: 100, monotonic_ns: 0))
     #expect(clock.convert(10, now: .init(boot_ns: 111, monotonic_ns: 11)) == 110)
     // The machine is suspended for 5,000 ns while two probes are in flight.

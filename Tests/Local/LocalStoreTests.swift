@@ -31,7 +31,7 @@ struct LocalStoreTests {
     return replica
   }
 
-  @Test func localGetsAndRangesReadOneSnapshot() throws {
+  @Test func getsAndRangesInOneDirectReadOfAReplicasFileDoNotSeeLaterWrites() throws {
     let (replica, store) = (try servingReplica(), try open())
     try replica.put(["a", "b", "k"], "second")
     try store.read { snapshot in
@@ -60,7 +60,7 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.database(.closed)) { try store.value("k") }
   }
 
-  @Test func openingALocalStoreFailsUntilItsReplicaHasStartedServing() throws {
+  @Test func openingAReplicasFileForDirectReadsFailsUntilTheReplicaHasStartedServing() throws {
     #expect(throws: unavailable) { try open() }
     let replica = try FakeReplica(directory)
     #expect(throws: unavailable) { try open() }
@@ -75,7 +75,7 @@ struct LocalStoreTests {
     #expect(access(directory + "/member/db-shm", F_OK) != 0)
   }
 
-  @Test func readsFailBeyondTheStalenessLimit() throws {
+  @Test func directReadsOfAReplicasFileFailIfItsLastUpstreamContactIsOlderThanTheReaderAllows() throws {
     let replica = try servingReplica()
     let (strict, lenient, unlimited) = (try open(limit: .seconds(2)), try open(), try open(limit: nil))
     replica.serve(confirmedAt_ns: bootNanoseconds() - 2_000_000_001)
@@ -107,7 +107,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "again")
   }
 
-  @Test func aRestartedReplicaPublishesANewAvailabilityValueInSharedMemory() throws {
+  @Test func aRestartedReplicaChangesItsSharedMemoryStatusWordAndOpenReadersKeepReading() throws {
     let (first, store) = (try servingReplica(), try open())
     let before = first.database.sharedStatus?.available
     first.database.close()
@@ -117,7 +117,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "first")
   }
 
-  @Test func localReadsFailWhileTheReplicaMarksItselfUnavailable() throws {
+  @Test func directReadsOfAReplicasFileFailWhileItsSharedMemoryStatusSaysUnavailable() throws {
     let (replica, store) = (try servingReplica(), try open(limit: nil))
     replica.database.setSharedStatus(isAvailable: false, confirmedAt_ns: bootNanoseconds())
     #expect(throws: unavailable) { try store.value("k") }
@@ -127,7 +127,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "second")
   }
 
-  @Test func readsReportAReplacedDataDirectoryOnceTheOldStoreIsStale() throws {
+  @Test func directReadsReportAReplacedDataDirectoryOnceTheOldReplicaLosesUpstreamContact() throws {
     let (old, store) = (try servingReplica(), try open(limit: nil))
     #expect(rename(directory, root.file("deleted")) == 0)
     let new = try servingReplica()
@@ -138,7 +138,7 @@ struct LocalStoreTests {
     #expect(try open().value("k") == "new")
   }
 
-  @Test func unknownFormatsAndMalformedRecordsAreErrors() throws {
+  @Test func directReadsOfAReplicasFileFailOnAMalformedRecordOrAnUnknownFormatVersion() throws {
     let (replica, store) = (try servingReplica(), try open())
     try replica.database.write { batch in
       try [UInt8(ascii: "k")].withUnsafeBytes { try batch.put(replica.store.current, $0, $0) }
@@ -150,7 +150,7 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.unsupportedFormat(found: 2)) { try open() }
   }
 
-  @Test func aStalledReaderHoldsBackAtMostOneCopyOfTheLiveData() throws {
+  @Test func aLongLivedReaderOfAReplicasFileBlocksReuseOfNoMoreSpaceThanTheLiveDataSize() throws {
     let (replica, store) = (try servingReplica(), try open())
     let keys = (0..<200).map { "key \($0)" }
     func overwrite(_ generations: Range<Int>) throws {

@@ -127,7 +127,7 @@ extension Fixture {
   }
 
   /// Within one commit, only the commands between raising and disarming the alarm are rejected.
-  @Test func anAlarmAppliesToLaterCommandsOfItsCommit() throws {
+  @Test func aNoSpaceAlarmRejectsOnlyPutsBetweenItsActivationAndDisarmingInOneBackendCommit() throws {
     let fixture = try Fixture()
     let put = Fixture.put([1], [1], 0, false, false, false)
     let answers = try fixture.commit([put, Fixture.raise(noSpace), put, Fixture.lower(noSpace), put])

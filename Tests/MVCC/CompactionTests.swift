@@ -33,7 +33,7 @@ import Testing
     }
   }
 
-  @Test func compactionRemovesOnlyRowsBelowItsRevision() throws {
+  @Test func compactionRemovesOnlyChangesBelowItsRevisionAndKeepsLaterRevisionsReadable() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i % 4)], [UInt8(i)]) }  // revisions 2…21
     _ = try fixture.compact(12)
@@ -49,7 +49,7 @@ import Testing
 
   /// A key deleted at or below the compaction leaves the graveyard. A key deleted again later stays, whichever rows are
   /// removed.
-  @Test func aKeyLeavesTheGraveyardOnlyWhenItsLatestDeletionIsCompacted() throws {
+  @Test func compactionForgetsADeletedKeyOnlyOnceItsLatestTombstoneIsCompacted() throws {
     let fixture = try Fixture()
     _ = try fixture.put([1], [1])  // 2
     _ = try fixture.delete([1])  // 3
@@ -115,7 +115,7 @@ import Testing
 
   /// A store of the first release has removed the rows below its compacted revision, and records that it is done. The
   /// rows at that revision still hold the values that they replaced.
-  @Test func compactedValuesThatTheFirstReleaseKeptAreFreedAfterReopening() throws {
+  @Test func compactedValuesThatAnOlderServerVersionLeftInTheFileAreFreedAfterReopening() throws {
     let fixture = try Fixture()
     for i in 0..<100 { _ = try fixture.put([UInt8(i)], Bytes(repeating: 7, count: 20_000)) }
     let revision = try fixture.delete([0], [0]).revision

@@ -78,7 +78,7 @@ import Testing
     #expect(try fixture.delete(long, long + [1]).deleted == 0)
   }
 
-  @Test func openRejectsAnotherIdentityOrFormat() throws {
+  @Test func openingTheStoreFailsOnMismatchedClusterAndMemberIDsOrAnUnknownFormatVersion() throws {
     let fixture = try Fixture()
     #expect(throws: MVCCError.self) {
       _ = try Store.open(fixture.database, identity: StoreIdentity(clusterID: 1, memberID: 2))

@@ -14,7 +14,7 @@ import Testing
   }
 
   /// An event's previous key-value pair is the one before its revision, even if the revision changed the key earlier.
-  @Test func anEventsPreviousValuePredatesItsRevision() throws {
+  @Test func aWatchEventsPrevKVIsFromBeforeTheTransactionEvenIfItChangedTheKeyTwice() throws {
     let fixture = try Fixture()
     _ = try fixture.put(Bytes("a".utf8), Bytes("old".utf8))
     let delete = TxnSpec(success: [.delete(DeleteSpec(key: Bytes("a".utf8)))])
@@ -47,7 +47,7 @@ import Testing
 
   /// The previous value is found without scanning all changes of the revision. With so many keys, a scan would take
   /// minutes.
-  @Test func eventsHaveCorrectPreviousValuesWhenARevisionChangesManyKeysTwice() throws {
+  @Test func whenATransactionPutsAndDeletesManyKeysOnlyEventsOfPreexistingKeysHaveAPrevKV() throws {
     let fixture = try Fixture()
     let count = 100_000
     let puts = TxnSpec(success: (0..<count).map { put("k\($0)", "v") })
@@ -137,7 +137,9 @@ import Testing
   }
 
   /// The key's history ends in a tombstone, which a compaction at that revision removes.
-  @Test(arguments: [false, true]) func eventsReadInPartsIncludeAPutWhoseKeyTheSameRevisionDeleted(isPutAgain: Bool)
+  @Test(arguments: [false, true]) func paginatedWatchHistoryIncludesAPutWhoseKeyWasDeletedInTheSameRevision(
+    isPutAgain: Bool
+  )
     throws
   {
     let fixture = try Fixture()
@@ -156,7 +158,7 @@ import Testing
   }
 
   /// A capture that exceeds its limit keeps nothing, and the next capture is complete again.
-  @Test func anEventBufferOverItsSizeLimitReturnsNoEventsAndThenRecovers() throws {
+  @Test func anOverflowingWatchEventBufferReturnsNoEventsButCapturesLaterRevisionsAgain() throws {
     let fixture = try Fixture()
     fixture.writer.capture?.free()
     fixture.writer.capture = EventCapture(bytesMax: 100)

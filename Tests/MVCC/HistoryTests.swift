@@ -15,7 +15,7 @@ import Testing
   }
 
   /// 60,000 versions of one key: any of them within 23 log rows (20-mvcc.md's bound for links of base 4).
-  @Test func readingAnOldVersionOfAKeyVisitsLogarithmicallyFewRows() throws {
+  @Test func aGetAtAnOldRevisionReadsLogarithmicallyManyOfTheKeysVersions() throws {
     let fixture = try Fixture()
     let key = Bytes("counter".utf8)
     let versions = 60_000
@@ -39,7 +39,7 @@ import Testing
   }
 
   /// A lock key: created and deleted all day. Tombstones carry links too, or its past would be O(n).
-  @Test func readingAnOldVersionOfAnOftenRecreatedKeyVisitsFewRows() throws {
+  @Test func aGetAtAnOldRevisionOfAnOftenRecreatedKeyReadsLogarithmicallyManyVersions() throws {
     let fixture = try Fixture()
     let key = Bytes("lock".utf8)
     let rounds = 5_000

@@ -19,7 +19,9 @@ import Testing
   }
 
   /// A range deletion and a lease revocation both spill to the file as they proceed.
-  @Test(arguments: [false, true]) func aLargeDeletionStaysWithinTheBatchMemoryBudget(byLease: Bool) throws {
+  @Test(arguments: [false, true]) func aLargeDeleteRangeOrLeaseRevokeEndsWithinTheWriteTransactionsMemoryLimit(
+    byLease: Bool
+  ) throws {
     let fixture = try Fixture(inParts: true)
     let writer = fixture.writer
     _ = try commit(fixture) { (batch, out) in

@@ -82,7 +82,7 @@ import Testing
   }
 
   /// The first values are large and the rest tiny, so only a projection finds this range too large.
-  @Test func aRangeProjectedTooLargeFallsBackToAStreamEarly() throws {
+  @Test func aRangeThatCanBeStreamedIsNotBufferedIfItsFirstValuesPredictAnOversizedResponse() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(key(i), Bytes(repeating: 1, count: i < 5 ? 1_000 : 1)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, inlineLimit: 64 << 10)

@@ -97,7 +97,7 @@ import Testing
   }
 
   /// These reads return little but scan much, so they must not run on a thread where other requests wait.
-  @Test func readsOverTheScanLimitAreRefusedOnTheEventLoopThread() throws {
+  @Test func aReadOnTheEventLoopThreadAbortsWithoutOutputIfItScansMoreKeysThanAllowed() throws {
     let fixture = try Fixture()
     for i in 0..<450 { _ = try fixture.put(Bytes("k\(i)".utf8), [1]) }
     for i in 0..<150 { _ = try fixture.delete(Bytes("k\(i)".utf8)) }
@@ -160,7 +160,7 @@ import Testing
 
   /// The transaction is rejected before any change. Entries logged under older rules are applied as they were then.
   @Test(arguments: [CommandRules.version2, .version3])
-  func transactionsThatReadTooMuchChangeNothing(rules: CommandRules) throws {
+  func aTransactionOverTheScanOrResponseSizeLimitChangesNothingUnlessLoggedUnderOlderRules(rules: CommandRules) throws {
     let fixture = try Fixture()
     for i in 0..<300 { _ = try fixture.put(Bytes("key\(i)".utf8), Bytes(repeating: 7, count: 50)) }
     var limits = ReadLimits()
@@ -191,7 +191,7 @@ import Testing
   }
 
   /// Each member removes compacted deletions at its own pace, so a transaction's scan limit must not depend on that.
-  @Test func scanLimitErrorsDoNotDependOnCompactionProgress() throws {
+  @Test func membersAgreeWhetherATransactionScansTooManyKeysWhateverTheirCompactionProgress() throws {
     let members = [try Fixture(), try Fixture()]
     for member in members {
       for i in 0..<60 { _ = try member.put(Bytes("key\(i)".utf8), [1]) }

@@ -13,7 +13,7 @@ import Testing
   }
 
   /// Opening the store detects these values, because incrementing them would trap.
-  @Test func openRejectsImpossibleRevisionsAndIndexes() throws {
+  @Test func openingTheStoreReportsCorruptionIfARevisionOrTheAppliedIndexOrTermIsOutOfRange() throws {
     let changes: [([Int: UInt64], String)] = [
       ([StoreWord.revision: .max], "revision 18446744073709551615"), ([StoreWord.revision: 0], "revision 0"),
       ([StoreWord.revision: UInt64(Int64.max)], "revision 9223372036854775807"),
@@ -50,7 +50,7 @@ import Testing
     return [0, 0x10] + varint(create) + [0x18] + varint(mod) + [0x20] + varint(version)
   }
 
-  @Test func theStoreCheckDetectsInvalidRevisionsTTLsAndRowLengths() throws {
+  @Test func theIntegrityCheckReportsOutOfRangeRevisionsAndTTLsAndTruncatedRecordsAsCorrupt() throws {
     let name: Bytes = [0, 0, 0, 0, 0, 0, 0, 5]
     let row: Bytes = [1, 1, 0, 0, 0, 9]
     let cases: [(KeyPath<Store, TreeID>, Bytes, Bytes)] = [
@@ -178,7 +178,7 @@ import Testing
   }
 
   /// Commands that encounter impossible entries fail instead of trapping.
-  @Test func commandsOnImpossibleEntriesReportCorruption() throws {
+  @Test func putsAndLeaseListingReportCorruptionIfAStoredKeyVersionOrTTLIsOutOfRange() throws {
     let fixture = try Fixture()
     try set(fixture, fixture.store.current, [7], StoreCheckTests.pair(2, 2, .max))
     #expect(corruption { _ = try fixture.put([7], [1]) } != nil)

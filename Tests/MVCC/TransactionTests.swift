@@ -142,7 +142,7 @@ import Testing
   }
 
   /// By the rules up to version 2.
-  @Test func underVersion2AnOversizedResponseFailsButKeepsTheChanges() throws {
+  @Test func aTransactionLoggedUnderOlderRulesKeepsItsWritesWhenItsResponseIsTooLarge() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
@@ -165,7 +165,7 @@ import Testing
   }
 
   /// The store's state does not depend on the sort budget either: the whole transaction is applied, as one revision.
-  @Test func underVersion2AnOversizedSortFailsButKeepsTheChanges() throws {
+  @Test func aTransactionLoggedUnderOlderRulesKeepsItsWritesWhenItsRangeIsTooLargeToSort() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(Bytes("key\(i)".utf8), [1]) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, sortLimit: 1_000)

@@ -74,7 +74,7 @@ import Testing
     #expect(joint.config == single.config, "\(changes) from \(start.config)")
   }
 
-  @Test func contradictoryMembershipsAreRejected() {
+  @Test func aConfStateWithDuplicateOrZeroIDsNoVotersOrStrayJointConsensusFieldsIsRejected() {
     let tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     for state in [
       ConfigState(voters: [1, 1]), ConfigState(voters: [1], learners: [1]), ConfigState(learners: [1]),
@@ -108,7 +108,7 @@ import Testing
   }
 
   /// Any bytes at all: a change, or a typed error.
-  @Test func randomBytesDecodeAsAConfigChangeOrAreRejected() {
+  @Test func decodingRandomBytesAsAConfigChangeNeverTrapsAndFailsOnlyAsMalformed() {
     var random = SeededGenerator(7)
     for _ in 0..<20_000 {
       let data = (0..<random.below(24)).map { _ in UInt8(random.chance(60) ? random.below(32) : random.below(256)) }

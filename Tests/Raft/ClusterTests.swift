@@ -4,7 +4,7 @@ import Testing
 
 /// Random clusters under a bad network, with crashes and membership changes.
 @Suite struct ClusterTests {
-  @Test func randomClustersKeepRaftsInvariants() throws {
+  @Test func randomClustersKeepElectionSafetyLogMatchingAndStateMachineSafetyUnderFaults() throws {
     var (applied, reads, leaderless) = (0, 0, 0)
     let all = seeds(400)
     for seed in all {

@@ -5,7 +5,7 @@ import Testing
 /// Messages that no correct member sends, mixed with valid ones. Raft never traps, and its memory stays within the
 /// limits.
 @Suite struct FuzzTests {
-  @Test func invalidMessagesNeverTrapOrExceedLimits() throws {
+  @Test func invalidRaftMessagesNeverTrapOrGrowTheReadAndMessageQueuesWithoutBound() throws {
     var outcomes: [String: Int] = [:]
     for seed in seeds(300) {
       do { try attack(seed: seed, forges: false, &outcomes) } catch {

@@ -73,7 +73,7 @@ import Testing
     return try settle(&raft, storage).messages.first?.type
   }
 
-  @Test func aVotersReadIndexRequestCountsTowardItsQuorum() throws {
+  @Test func aLeaderSkipsTheReadIndexHeartbeatIfItAndTheRequestingVoterOfItsTermFormAQuorum() throws {
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 2) == .readIndexResponse)
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 9) == .heartbeat, "a learner has no say")
     #expect(try firstWord(voters: [1, 2, 3, 4], askedBy: 2) == .heartbeat)
@@ -209,7 +209,7 @@ import Testing
   }
 
   /// Time passes during a pause although no tick runs. The missed ticks are added later, and expire the lease.
-  @Test func missedTicksExpireTheLeaderLease() throws {
+  @Test func ticksMissedWhileTheLeaderWasPausedCountTowardTheExpiryOfItsReadLease() throws {
     var (raft, storage) = try leader()
     try answer(&raft, try beat(&raft, storage))
     raft.tick(missed: 1)

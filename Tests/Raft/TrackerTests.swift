@@ -66,7 +66,7 @@ import Testing
   }
 
   /// A full window sends nothing until a heartbeat response or an append response arrives.
-  @Test func aFullWindowPausesReplicationUntilAnAcknowledgement() {
+  @Test func replicationToAFollowerPausesAtTheInflightMessageLimitUntilAnAppendIsAcknowledged() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     one.sent(entries: 1, bytes: 1)
@@ -100,7 +100,7 @@ import Testing
   }
 
   /// The leader sends commit indexes until the follower has the highest one that it can use.
-  @Test func aCommitIndexIsSentToAFollowerOnlyOnce() {
+  @Test func aFollowerIsDueACommitIndexUpdateOnlyIfItCouldAdvanceBeyondTheLastOneSent() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     #expect(one.canRaiseCommit(to: 4))

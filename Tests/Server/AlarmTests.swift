@@ -82,7 +82,7 @@ extension RunningNode {
   }
 
   /// Log entries of the first release may raise an alarm for any ID. Such an alarm takes effect and can be disarmed.
-  @Test func anAlarmForANonMemberInTheRaftLogTakesEffectAndCanBeDisarmed() throws {
+  @Test func aCommittedNoSpaceAlarmForAnUnknownMemberIDBlocksPutsUntilItIsDisarmed() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     defer { running.node.stop() }
@@ -105,7 +105,7 @@ extension RunningNode {
     AlarmMember(memberID: running.node.store.identity.memberID, alarm: alarm)
   }
 
-  @Test func alarmsAreActivatedListedAndDisarmedAndInvalidRequestsRejected() throws {
+  @Test func theAlarmListHoldsEachActivatedAlarmOnceUntilItIsDisarmedForTheSameMember() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     let mine = member(running, 1)

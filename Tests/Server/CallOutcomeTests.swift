@@ -17,7 +17,7 @@ struct CallOutcomeTests {
     #expect(counted(.cancelled, after_ms: 60_000, timeout_ms: 0) == .cancelled)
   }
 
-  @Test func anUnavailableCallIsCountedAsDeadlineExceededOnlyFromItsDeadlineOn() {
+  @Test func metricsCountAnUnavailableStatusAsDeadlineExceededOnlyOnceTheCallsDeadlineIsReached() {
     #expect(counted(.unavailable, after_ms: 1_999, timeout_ms: 2_000) == .unavailable)
     #expect(counted(.unavailable, after_ms: 2_000, timeout_ms: 2_000) == .deadlineExceeded)
   }

@@ -79,7 +79,7 @@ import Testing
     #expect(metrics.contains("\nneedletail_scrub_damaged_pages \(scrub.damagedPages.load(ordering: .relaxed))\n"))
   }
 
-  @Test func aLongLivedReaderIsCountedAndLoggedPeriodically() throws {
+  @Test func aReaderThatPinsAnOldSnapshotIsReportedInGaugesAndLoggedOncePerWarningInterval() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.path + "/db")
     defer { database.close() }

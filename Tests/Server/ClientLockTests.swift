@@ -108,7 +108,7 @@ import Testing
     }
   }
 
-  @Test func withLockAndCancelOnLossSucceedsOnlyIfTheLockWasHeldThroughout() async throws {
+  @Test func aClosureScopedLockSetToCancelOnLossThrowsIfItsKeyIsDeletedWhileTheClosureRuns() async throws {
     try await withSessions { client, session, _ in
       let value = try await Lock.withLock("n", session, cancelOnLoss: true) { _ -> Int? in nil }
       #expect(value == nil)
@@ -142,7 +142,7 @@ import Testing
     }
   }
 
-  @Test func withLockAndAcquireExcludeEachOther() async throws {
+  @Test func aClosureScopedLockAndAManuallyAcquiredLockOfTheSameSessionExcludeEachOther() async throws {
     try await withSessions { client, session, _ in
       let first = try await Lock.acquire("n", session)
       #expect(try await Lock.acquire("n", session).revision == first.revision)
@@ -169,7 +169,7 @@ import Testing
     }
   }
 
-  @Test func aCancelledCampaignLeavesItsSessionsLeaderKeyUnchanged() async throws {
+  @Test func aCancelledSecondElectionCampaignOfTheLeadingSessionLeavesItsLeaderKeyUnchanged() async throws {
     try await withSessions { client, session, _ in
       _ = try await Election.campaign("n", value: [1], session)
       let before = try await keys(client)
@@ -182,7 +182,7 @@ import Testing
     }
   }
 
-  @Test func aSharedElectionKeyIsDeletedOnlyWhenItsLastCampaignIsCancelled() async throws {
+  @Test func aSessionsElectionKeyIsDeletedOnlyWhenTheLastOfItsWaitingCampaignsIsCancelled() async throws {
     try await withSessions { client, session, other in
       let holder = try await Lock.acquire("n", other)
       var waiters: [Task<Election, any Error>] = []

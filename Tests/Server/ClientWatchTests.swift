@@ -54,7 +54,7 @@ import Testing
   }
 
   /// An unread watch is suspended after about 1 MiB, and later resumes without a gap.
-  @Test func anUnreadWatchIsSuspendedAndResumesWithoutAGap() async throws {
+  @Test func theClientCancelsAWatchWhoseEventsAreNotConsumedAndLaterResumesItWithoutAGap() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let watch = client.watch(WatchRequest(.prefix(bytes("k"))))

@@ -69,7 +69,7 @@ private final class Replay {
 
   /// The deleted key-value pairs exceed the response limit. Version 1 deleted them without returning them. Since
   /// version 2 the request is rejected.
-  @Test func aLogEntryIsAppliedWithTheSemanticsOfItsOwnCommandVersion() throws {
+  @Test func aLoggedDeleteRangeIsAppliedUnderTheRulesOfTheFormatVersionRecordedInItsEntry() throws {
     for (rules, revision, keys) in [(UInt8(1), UInt64(12), UInt64(0)), (2, 11, 10)] {
       let replay = try Replay(responseLimit: 5_000)
       for i in 0..<10 { try replay.apply(rules, .put, CommandTests.put([UInt8(i)], Bytes(repeating: 7, count: 1_000))) }
@@ -82,7 +82,7 @@ private final class Replay {
   }
 
   /// The same limit inside a transaction. A rejection also discards the transaction's other changes.
-  @Test func aTransactionWithOversizedPrevKVsIsRejectedSinceCommandVersionTwo() throws {
+  @Test func aLoggedTxnWhosePrevKVsExceedTheResponseLimitAppliesInEntryFormatOneButNotInTwo() throws {
     let request = TxnRequest(then: [.put(PutRequest(key: [99], value: [1])), .deleteRange(CommandTests.deletion)])
     for (rules, keys) in [(UInt8(1), UInt64(0)), (2, 10)] {
       let replay = try Replay(responseLimit: 5_000)
@@ -92,7 +92,7 @@ private final class Replay {
     }
   }
 
-  @Test func anUnknownCommandVersionOrKindIsNamedInTheError() throws {
+  @Test func applyingALogEntryOfAnUnknownFormatVersionOrOperationFailsWithAnErrorThatNamesIt() throws {
     let replay = try Replay()
     try replay.apply(2, .put, CommandTests.put([1]))
     let next = CommandRules.newest.rawValue + 1

@@ -3,12 +3,13 @@
 import Foundation
 import Glibc
 import NeedletailClient
-import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailServices
 import NeedletailTransport
 import TestSupport
 import Testing
+
+@testable import NeedletailFrontend
 
 @Suite(.serialized) struct CrowdTests {
   private static let budget = 4 << 20
@@ -171,8 +172,7 @@ import Testing
     #expect(try !other.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }.canceled)
   }
 
-  /// As in the native protocol, a gRPC client that reads nothing loses its slot.
-  @Test func stalledGRPCRangesAreEvictedForNewOnes() throws {
+  @Test func anUnreadGRPCRangeResponseIsAbortedOnlyWhenAnotherLargeRangeWaitsToRun() throws {
     let server = try RunningServer(.auto, reactors: 1) { $0.inlineResponseLimit = 10_000 }
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
@@ -180,17 +180,18 @@ import Testing
       _ = try client.put(PutRequest(key: Array("k\(i)".utf8), value: [UInt8](repeating: 1, count: 300_000)))
     }
     let all = RangeRequest(.prefix(Array("k".utf8))).encoded()
-    let slow = try (0..<48).map { _ in
+    let slow = try (0..<RangeLimits.slots).map { _ in
       let client = try GRPCSocket(server, window: 0)
       try client.open(GRPCPath.range, all)
       return client
     }
-    #expect(server.hasReaders(48))
-    usleep(400_000)
+    #expect(server.hasReaders(RangeLimits.slots))
     for _ in 0..<3 {
       let response = try GRPCSocket(server).call(GRPCPath.range, all)
       #expect(response.status == .ok && response.data.count > 1_200_000)
     }
+    // The first of the three freed a slot, which the other two reused.
+    #expect(server.hasReaders(RangeLimits.slots - 1))
     withExtendedLifetime(slow) {}
   }
 }

@@ -110,7 +110,7 @@ import Testing
   }
 
   /// Clients may choose deadlines so that one expires at every moment. A full scan must not follow each expiry.
-  @Test func scansForExpiredCallsAreRateLimited() {
+  @Test func theCallDeadlineTrackerExpiresCloselySpacedDeadlinesInFewSweeps() {
     var deadlines = CallDeadlines()
     let count = 100_000
     for i in 0..<count {
@@ -127,7 +127,9 @@ import Testing
     #expect(looks <= 25 && now <= 110_000_000, "\(looks) looks, the last at \(now) ns")
   }
 
-  @Test(arguments: seeds(3)) func eachCallEitherExpiresOnceOrEndsBeforeItsDeadline(seed: UInt64) {
+  @Test(arguments: seeds(3)) func theCallDeadlineTrackerReportsEachOverdueCallExactlyOnceAndNeverAFinishedOne(
+    seed: UInt64
+  ) {
     var generator = SeededGenerator(seed)
     var deadlines = CallDeadlines()
     func address(_ stream: UInt32) -> ReplyAddress {

@@ -205,7 +205,8 @@ private enum Text {
     }
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func eachInvalidRequestGetsItsExpectedStatusCodeAndMessage(
+  @Test(arguments: NativeFrontendTests.kinds)
+  func invalidRequestsFailWithEtcdStyleStatusCodesAndMessagesAndLeaveTheRevisionUnchanged(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind)

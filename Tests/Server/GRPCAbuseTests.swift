@@ -78,7 +78,7 @@ import Testing
   }
 
   /// Applications cancel this many streams at once without waiting for a response, and etcd tolerates it.
-  @Test func theDefaultLimitAllowsThousandsOfStreamResets() throws {
+  @Test func theDefaultHTTP2ResetRateLimitLetsAClientCancelThousandsOfWatchStreamsAtOnce() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -94,7 +94,9 @@ import Testing
   }
 
   /// Covers requests that are cancelled before they are served, and those that the server resets for a client's error.
-  @Test(arguments: kinds) func resetsOfUnservedRequestsAreRateLimited(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func tooManyHTTP2StreamResetsBeforeAResponseEndTheConnectionWithEnhanceYourCalm(
+    _ kind: ReactorKind
+  ) throws {
     var limits = HTTP2Limits()
     limits.resetBurst = 10
     limits.resetsPerSecond = 0

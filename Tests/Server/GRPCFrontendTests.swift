@@ -219,7 +219,7 @@ import Testing
     #expect(server.node.watch.figures.watchers.load(ordering: .relaxed) == 0)
   }
 
-  @Test func keepAlivesAreAnsweredInOrder() throws {
+  @Test func leaseKeepAlivesOnOneGRPCStreamAreAnsweredInRequestOrder() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)

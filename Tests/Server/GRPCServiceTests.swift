@@ -226,7 +226,7 @@ import Testing
   }
 
   /// etcd's byte counters cover gRPC messages only, and exclude other protocols.
-  @Test func messageByteCountersCountOnlyGRPC() throws {
+  @Test func theClientGRPCByteMetricsCountGRPCMessageBytesButNotNativeProtocolTraffic() throws {
     let server = try RunningServer(.auto, reactors: 1)
     defer { server.stop() }
     func counted() -> [UInt64] { [server.metrics[0].messageBytesReceived, server.metrics[0].messageBytesSent] }

@@ -127,7 +127,7 @@ extension PlainSocket {
     #expect(responses.hasSuffix(#""version":"300","value":"MzAw"}],"count":"1"}"#))
   }
 
-  @Test func invalidRequestsGetTheMatchingHTTPStatus() throws {
+  @Test func theJSONGatewayAnswersInvalidUnaryRequestsWith4xxAndMalformedStreamRequestsWith500() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let head = "POST /v3/kv/range HTTP/1.1\r\nHost: x\r\n"
@@ -254,7 +254,9 @@ extension PlainSocket {
   }
 
   /// As in etcd, the limit covers all clients together. Further calls wait, on whichever reactor they arrive.
-  @Test(arguments: reactorKinds) func callsBeyondTheConcurrencyLimitWait(_ kind: ReactorKind) throws {
+  @Test(arguments: reactorKinds) func jsonGatewayCallsBeyondTheServerWideConcurrencyLimitWaitUntilAnotherCallEnds(
+    _ kind: ReactorKind
+  ) throws {
     var options = HTTPOptions()
     options.places = GatewayPermits(2)
     let server = try RunningServer(kind, http: options)

@@ -87,7 +87,8 @@ import Testing
     try withExtendedLifetime(cluster) { try compareStreams(cluster.servers[cluster.followers()[0]], seed: seed) }
   }
 
-  @Test(arguments: seeds(2), [30_000, 4 << 20]) func getOnlyTransactionsGetTheSameResponsesOnTheFastAndGeneralPaths(
+  @Test(arguments: seeds(2), [30_000, 4 << 20])
+  func aTxnOfOnlyGetsHasTheSameResponseWhetherItsKeysAreLookedUpInABatchOrOneByOne(
     seed: UInt64, atOnce: Int
   )
     throws

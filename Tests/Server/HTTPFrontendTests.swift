@@ -23,7 +23,7 @@ import Testing
     response.range(of: "\r\n\r\n").map { String(response[$0.upperBound...]) } ?? ""
   }
 
-  @Test(arguments: reactorKinds) func healthVersionAndMetricsAreServedAndInvalidHTTPRequestsRejected(
+  @Test(arguments: reactorKinds) func healthVersionAndMetricsEndpointsAnswerValidHTTPRequestsAndInvalidOnesGet4xx(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind)

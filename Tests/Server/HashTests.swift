@@ -69,7 +69,7 @@ extension RunningNode {
   }
 
   /// A hash covers the acknowledged writes after a stop or a kill, whether or not the removal has finished.
-  @Test func hashesAreStableAcrossRestartsAndCrashes() throws {
+  @Test func hashKVOfARevisionIsUnchangedByARestartACrashOrTheCompletionOfACompaction() throws {
     let directory = try TemporaryDirectory()
     var path = directory.path + "/0"
     var wanted: [Int64: UInt32] = [:]

@@ -65,7 +65,7 @@ import Testing
     }
   }
 
-  @Test func anIdentityFileOfTheFirstReleaseIsUpgradedAndKeepsItsIDs() throws {
+  @Test func theClusterAndMemberIDFileInItsOldestFormatIsUpgradedAtStartWithTheSameIDs() throws {
     let directory = try TemporaryDirectory()
     try prepare(directory.path)
     let running = try RunningNode(directory.path)

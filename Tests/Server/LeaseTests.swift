@@ -71,7 +71,7 @@ extension RunningNode {
     options.consensus.leases.grace_ms = 0
   }
 
-  @Test func leasesAreGrantedRenewedListedAndRevoked() throws {
+  @Test func aLeaseReportsItsTTLAndKeysUntilItIsRevokedWhichDeletesTheKeys() throws {
     let directory = try TemporaryDirectory()
     #expect(RunningNode.options(directory.path).consensus.leases.ttlMin == 2)
     // Leases with the default minimum could expire during the test.
@@ -253,7 +253,7 @@ extension RunningNode {
   }
 
   /// The table has several pages, and the revocations move leases between them.
-  @Test func aLeaseListIsUnaffectedByLaterRevocationsAndRenewals() {
+  @Test func aCopyOfTheLeaseListKeepsItsContentsAndExpiryOrderWhenLeasesAreLaterRevokedOrRenewed() {
     var table = LeaseTable()
     for id in Int64(1)...1_024 { table.grant(id, ttl: 2_000 - id, now_ns: 0) }
     let before = table.expiries

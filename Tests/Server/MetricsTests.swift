@@ -14,7 +14,7 @@ import Testing
     #expect(rows == Metric.all.map(row))
   }
 
-  @Test func theMetricsEndpointListsEachMetricInOrder() throws {
+  @Test func theMetricsEndpointListsEveryMemberMetricWithHelpAndTypeInDeclarationOrder() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     let socket = try PlainSocket(server.port)

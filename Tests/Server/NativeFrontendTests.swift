@@ -22,7 +22,9 @@ import Testing
 
   private func text(_ body: [UInt8]) -> String { String(decoding: body, as: UTF8.self) }
 
-  @Test(arguments: kinds) func aPutSplitAtAnyByteIsReadBack(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aNativeProtocolPutSplitAcrossTwoSocketWritesAtAnyByteIsAppliedExactlyOnce(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let requests = preface + frame(.put, putBody("key", [1, 2, 3]), stream: 1) + frame(.health, [], stream: 2)

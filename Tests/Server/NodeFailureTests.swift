@@ -59,7 +59,7 @@ import Testing
     try RunningNode(directory.path + "/a/b").node.stop()
   }
 
-  @Test func aCorruptMissingOrForeignIdentityFileIsRejected() throws {
+  @Test func startupFailsIfTheClusterAndMemberIDFileIsCorruptMissingOrFromAnotherMember() throws {
     let directory = try TemporaryDirectory()
     try filled(directory.path)
     let file = directory.path + "/member/identity"

@@ -19,7 +19,7 @@ struct PacingTests {
     #expect(!idle && schedule.deadline_ns == 87 * second)
   }
 
-  @Test func aCheckpointBeginsEarlyEnoughToEndWithinItsLimitOfAppliedBytes() {
+  @Test func theWriteVolumeThatTriggersACheckpointIsReducedByTheBytesAppliedDuringTheLastOne() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     schedule.applied(entries: 1, bytes: 64 << 20)
     let begun = schedule.begin(now_ns: 1)
@@ -54,7 +54,7 @@ struct PacingTests {
     return rows
   }
 
-  @Test func compactionRemovesRowsInShortStepsUnderALightWriteLoad() {
+  @Test func underALightWriteLoadCompactionRunsInSmallBatchesWithPausesAndThrottlesNoCommit() {
     var pace = RemovalPace(rowsMax: 1000)
     for _ in 0..<10 {
       pace.noteCommit(addedRows: 3)
@@ -64,7 +64,8 @@ struct PacingTests {
     #expect(pace.rows == 30 && pace.due_ns == 300_000)
   }
 
-  @Test(arguments: [1, 450, 100_000], [1, 1000]) func compactionRemovesRowsFasterThanCommitsOfAnySizeAddThem(
+  @Test(arguments: [1, 450, 100_000], [1, 1000])
+  func compactionIsPacedToRemoveTwoOldRevisionsForEachOneThatACommitOfAnySizeAdds(
     added: Int, rowsMax: Int
   ) {
     var (pace, removed) = (RemovalPace(rowsMax: rowsMax), 0)
@@ -75,7 +76,7 @@ struct PacingTests {
     }
   }
 
-  @Test func aFailedCompactionStepClearsThePacingBacklogAndDelaysTheNextStep() {
+  @Test func aFailedCompactionBatchStopsThrottlingCommitsAndPostponesTheNextBatch() {
     var pace = RemovalPace(rowsMax: 1000)
     pace.noteCommit(addedRows: 100_000)
     #expect(pace.isBehind && pace.rows == 1000)

@@ -40,7 +40,7 @@ struct RangeQueueTests {
     }
   }
 
-  @Test mutating func longScansHaveTheirOwnConcurrencyLimitAndDoNotDelayQueuedRanges() {
+  @Test mutating func rangesThatScanManyKeysHaveAConcurrencyLimitSeparateFromRangesWithLargeResponses() {
     fillSlots()
     submit(Request(1))
     let scans = (0..<RangeLimits.scanSlots).map { Request(2 + $0) }
@@ -82,14 +82,14 @@ struct RangeQueueTests {
     return progress.hasStopped
   }
 
-  @Test func aResponseCountsAsStalledWhenItsClientAcceptsNoByteForTwoSeconds() {
+  @Test func aLargeRangeResponseTimesOutAsUnreadOnceItsClientAcknowledgesNoByteForTwoSeconds() {
     #expect(!hasStopped(afterChecks: 9) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(hasStopped(afterChecks: 10) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(!hasStopped(afterChecks: 99) { .init(isOffering: true, written: 900, acknowledged: $0 / 10) })
     #expect(!hasStopped(afterChecks: 99) { _ in .init(isOffering: false, written: 5, acknowledged: 5) })
   }
 
-  @Test func aBlockedStreamCountsAsStalledDespiteLaterTrafficOnOtherStreams() {
+  @Test func aResponseBlockedByHTTP2FlowControlTimesOutAsUnreadDespiteTrafficOnOtherStreams() {
     func sample(_ check: Int) -> ReadProgress.Sample {
       .init(isOffering: true, written: 20 + check, acknowledged: check, blockedSince_ms: 7)
     }

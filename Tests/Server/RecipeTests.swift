@@ -122,7 +122,7 @@ private func unknown(_ text: String) -> NodeResponse {
     server.stop()
   }
 
-  @Test func aLockOrCampaignRequestWithoutALeaseGetsANewLease() throws {
+  @Test func aLockOrElectionCampaignRequestWithoutALeaseAttachesItsKeyToANewLease() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let won = try caller.lock("z", 0)
@@ -377,7 +377,7 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// An election over a large part of the store would block all others.
-  @Test func anElectionWithTooManyCandidatesIsRejected() throws {
+  @Test func observingAnElectionWithTooManyCandidateKeysFailsWithoutBlockingOtherLocks() throws {
     let server = try RunningServer(.auto) { $0.reads.inlineRecords = 50 }
     let caller = try Caller(server)
     for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == .ok) }
@@ -404,7 +404,7 @@ private func unknown(_ text: String) -> NodeResponse {
     #expect(Date().timeIntervalSince(begun) < 60, "the stop waited for locks")
   }
 
-  @Test func membershipCallsOnASingleMemberMatchEtcd() throws {
+  @Test func aOneMemberClusterAppliesValidMembershipChangesAndRejectsInvalidOnesWithEtcdsErrors() throws {
     let server = try RunningServer(.auto) {
       $0.member.name = "solo"
       $0.cluster.name = "solo"

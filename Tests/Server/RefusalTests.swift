@@ -56,7 +56,9 @@ import Testing
   /// The next response frame, or nil if the connection ends, even within a frame.
   private func frame(_ socket: PlainSocket) -> (header: FrameHeader, body: [UInt8])? { try? socket.frame() }
 
-  @Test(arguments: kinds) func outOfMemoryFailsOnlyTheLargeNativeResponse(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func outOfMemoryForOneNativeProtocolResponseFailsOnlyThatRequestNotOthersOnItsConnection(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     try fill(server)

@@ -127,7 +127,7 @@ import Testing
     }
   }
 
-  @Test func snapshotSessionsAreLimitedAndIdleOnesEvicted() throws {
+  @Test func aSnapshotDownloadBeyondTheConcurrencyLimitIsRejectedUnlessAnIdleOneCanBeEvicted() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     _ = try fill(server, 5)

@@ -42,7 +42,7 @@ import Testing
     ]
   }
 
-  @Test func anInvalidStoreFailsValidationAndCanBeNeitherStartedNorRestored() throws {
+  @Test func aStoreWithAnOutOfRangeRevisionOrLeaseTTLFailsStartupSnapshotVerificationAndRestore() throws {
     for (text, change) in damages() {
       let directory = try changedDirectory(change)
       let rejection = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }

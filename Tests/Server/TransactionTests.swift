@@ -136,7 +136,7 @@ extension RunningNode {
 
   /// A transaction that scans many records gets its normal response from a thread that blocks no other request. Beyond
   /// the scan limit it is rejected.
-  @Test func longReadOnlyTransactionsRunOffTheReactorUpToAScanLimit() throws {
+  @Test func aReadOnlyTxnThatScansManyKeysRunsOffTheReactorAndIsRejectedAboveTheScannedKeyLimit() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { ($0.reads.inlineRecords, $0.reads.transactionRecords) = (50, 500) }
     defer { running.node.stop() }
@@ -187,7 +187,9 @@ extension RunningNode {
   }
 
   /// Random bytes, and valid transactions with a flipped bit, succeed or are rejected. The node keeps running.
-  @Test(arguments: seeds(3)) func corruptTransactionsNeverStopTheNode(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func randomOrBitFlippedTxnRequestsNeitherStopTheServerNorPreventItsRestart(seed: UInt64)
+    throws
+  {
     var generator = SeededGenerator(seed)
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)

@@ -297,7 +297,7 @@ extension RunningNode {
       (#"{"exp":1,"a":{"b":0,"exp":1300}}"#, nil), (#"{"exp":1,"a":"\",\"exp\":1300,"}"#, nil),
       (#"{"a":"\\","b":[{"exp":1},"}"],"exp":1300}"#, 300),
     ] as [(String, UInt64?)])
-  func topLevelExpAndNbfClaimsDetermineTheRemainingTTL(_ claims: String, _ secondsLeft: UInt64?) {
+  func aJWTsRemainingLifetimeDependsOnlyOnItsTopLevelExpAndNbfClaims(_ claims: String, _ secondsLeft: UInt64?) {
     #expect(JWTDates(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
   }
 

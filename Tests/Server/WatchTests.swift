@@ -60,7 +60,7 @@ import Testing
   }
 
   /// Every read of past revisions creates an index, so its groups must be freed with it.
-  @Test func releasingAWatchIndexDoesNotLeakItsWatcherGroups() {
+  @Test func destroyingTheKeyToWatcherLookupTableFreesItsWatcherGroups() {
     let member = bytes("a").withUnsafeBytes { key in
       WatchMember(
         WatchInterest(
@@ -421,7 +421,7 @@ import Testing
 
   /// The first watcher arrives while a commit is in flight. It must receive that event, although no later write
   /// follows.
-  @Test func theFirstWatcherReceivesTheEventOfAWriteAlreadyInFlight() throws {
+  @Test func aWatchCreatedOnAServerWithNoWatchersReceivesTheEventOfAWriteAlreadyInFlight() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams

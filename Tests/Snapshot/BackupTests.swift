@@ -123,7 +123,7 @@ struct BackupTests {
 
   /// A fault at every call gives a typed error. The final name keeps the old file or none, never a partial one.
   @Test(arguments: ["ENOSPC", "EIO", "short", "crash"])
-  func aFaultAtAnyCallNeverLeavesAPartialBackup(fault: String) throws {
+  func aFailureOrCrashAtAnySystemCallNeverLeavesAPartialBackupUnderItsFinalName(fault: String) throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -289,7 +289,7 @@ struct BackupTests {
   }
 
   /// The copy has full pages and no free ones, and may have another page size.
-  @Test(arguments: seeds(2)) func aCompactedCopyHasTheSameContentsInFullPages(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func aDefragmentedCopyHasTheSameContentsInPagesOver80PercentFull(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))
@@ -315,7 +315,7 @@ struct BackupTests {
 
   /// The features of the second file format: keys too long for a page, more than 48 trees, and the gap of a dropped
   /// tree.
-  @Test func longKeysAndManyTreesSurviveBackupCompactionAndSalvage() throws {
+  @Test func longKeysAndManyNamedTreesSurviveBackupAndRestoreDefragmentationAndFileSalvage() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     let bytes: [UInt8] = [1, 2]
@@ -344,7 +344,7 @@ struct BackupTests {
   }
 
   /// A salvage never replaces the corrupt file, because the rest of it may be recovered later.
-  @Test func aSalvageNeverOverwritesItsSource() throws {
+  @Test func salvagingADatabaseFileRefusesToWriteTheRecoveredDataOverThatFile() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try openDatabase(path)

@@ -102,7 +102,7 @@ struct FormatTests {
   }
 
   /// Intact frames in the wrong places, which a simple checksum would not detect.
-  @Test func reorderedMissingAndForeignFramesAreDetected() throws {
+  @Test func snapshotVerificationDetectsSwappedMissingAndDuplicateFramesAndThoseOfOtherSnapshots() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -226,7 +226,7 @@ struct FormatTests {
     #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
   }
 
-  @Test func foreignMissingAndNewerFilesGiveDistinctErrors() throws {
+  @Test func theSnapshotReaderDistinguishesANonSnapshotAMissingFileAndANewerFormatVersion() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("file")
     #expect(try verify([], path) == .notASnapshot(path: path))
@@ -240,7 +240,7 @@ struct FormatTests {
   }
 
   /// The stream resumes from any byte as if it had never stopped.
-  @Test(arguments: seeds(4)) func aStreamResumesFromAnyOffsetWithTheSameBytes(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aSnapshotStreamYieldsTheSameBytesAfterSeekingToAnyOffset(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))

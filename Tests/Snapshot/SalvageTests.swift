@@ -7,7 +7,9 @@ import Testing
 @testable import NeedletailSnapshot
 
 struct SalvageTests {
-  @Test(arguments: seeds(4)) func aSalvageSavesEveryEntryThatItDoesNotReportLost(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func recoveryFromACorruptDatabaseFileSavesEveryEntryThatItDoesNotReportLost(seed: UInt64)
+    throws
+  {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let path = directory.file("db")

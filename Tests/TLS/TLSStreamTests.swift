@@ -260,7 +260,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(rejection { _ in } == nil)
   }
 
-  @Test func certificatesReloadOnlyOnceTheKeyMatches() throws {
+  @Test func aChangedTLSCertificateIsReloadedOnlyOnceThePrivateKeyFileMatchesIt() throws {
     let folder = try TemporaryDirectory()
     func put(_ name: String, _ ending: String) throws {
       let text = try String(contentsOfFile: try Certificates.path("\(name).\(ending)"), encoding: .utf8)

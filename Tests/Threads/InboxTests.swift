@@ -28,7 +28,7 @@ private final class Counted: Sendable {
 private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count * 1_000_000_000 }
 
 @Suite struct InboxTests {
-  @Test func everyPostersMessagesComeOnceAndInOrder() throws {
+  @Test func aThreadsInboxDeliversEachConcurrentSendersMessagesExactlyOnceAndInOrder() throws {
     let inbox = Inbox<Letter>()
     let (posters, each) = (4, 100_000)
     let threads = try (0..<posters).map { poster in
@@ -50,7 +50,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
   }
 
   /// One message at a time, so that each finds the inbox empty and its owner asleep, or about to be.
-  @Test func eachMessageWakesTheWaitingOwner() throws {
+  @Test func eachMessageSentToAThreadsInboxWakesTheWaitingReceiver() throws {
     let (there, back) = (Inbox<Int>(), Inbox<Int>())
     let rounds = 50_000
     let deadline_ns = seconds(60)
@@ -91,7 +91,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
     #expect(inbox.takeAll() == [])
   }
 
-  @Test func pendingWakeUpsEndTheNextWaitButNotTheOneAfter() {
+  @Test func twoWakeUpsSentBeforeAThreadWaitsOnItsInboxEndOnlyItsFirstWait() {
     let inbox = Inbox<Int>()
     inbox.wake()
     inbox.wake()

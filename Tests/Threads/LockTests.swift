@@ -21,7 +21,7 @@ import Testing
     #expect(guarded.withLock { $0.count } == 80_000 && count == 80_000)
   }
 
-  @Test func isMineHoldsOnlyOnTheLockingThread() throws {
+  @Test func aLockReportsThatTheCallerHoldsItOnlyOnTheThreadThatLockedIt() throws {
     let lock = Lock()
     #expect(!lock.isMine)
     lock.lock()

@@ -20,7 +20,7 @@ import Testing
     }
   }
 
-  @Test func postedMessagesDoNotWakeAPausedWorkerEarly() throws {
+  @Test func messagesToAWorkerThreadDoNotShortenItsTimedSleepAndAreDeliveredAfterIt() throws {
     let worker = Worker<Int>("pausing")
     let taken = Guarded([Int]())
     let pause_ns: UInt64 = 50_000_000

@@ -14,7 +14,7 @@ import Testing
     #expect(errors.contains("a connection can't go \(step)"))
   }
 
-  @Test func repeatedAndLateTransitionsNeverMoveAConnectionBack() {
+  @Test func repeatedHandshakeAndShutdownEventsNeverReturnAConnectionToAnEarlierState() {
     var connection = Self.connection()
     #expect(connection.phase == .greeting && !connection.isFinishing)
     connection.greet()
@@ -35,7 +35,7 @@ import Testing
   }
 
   /// Every phase can reach `dead`, and none can return to an earlier phase.
-  @Test func aConnectionCannotReturnToAnEarlierPhase() throws {
+  @Test func theConnectionStateMachineAllowsNoBackwardTransitionAndClosingFromAnyOpenState() throws {
     let phases = ConnectionPhase.allCases
     for (place, phase) in phases.enumerated() {
       for earlier in phases[...place] { #expect(!phase.mayBecome(earlier), "\(phase) to \(earlier)") }
@@ -44,7 +44,7 @@ import Testing
     #expect(!ConnectionPhase.greeting.mayBecome(.lingering) && !ConnectionPhase.serving.mayBecome(.lingering))
   }
 
-  @Test func aConnectionAcceptsNewStateForTheSameProtocol() {
+  @Test func replacingAConnectionsProtocolStateWithOneOfTheSameProtocolKeepsItOpen() {
     let kept = UnsafeMutableRawPointer(bitPattern: 64)
     func speaksNative(_ connection: ReactorConnection) -> Bool {
       if case .native(let found) = connection.payload { found == kept } else { false }
@@ -64,7 +64,7 @@ import Testing
     expectAssertion(result, about: "from native")
   }
 
-  @Test func aStreamingResponseBlocksOtherResponses() {
+  @Test func aConnectionAllowsNoOtherResponseUntilItsStreamingResponseEnds() {
     var connection = Self.connection()
     connection.beginStreaming()
     #expect(connection.isProducing && !connection.mayRespond && connection.deferredResponses == 1)

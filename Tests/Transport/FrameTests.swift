@@ -56,7 +56,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(loaded.isResponse && loaded.isEndOfStream && loaded.method == nil)
   }
 
-  @Test func methodNumbersAreStable() {
+  @Test func theBinaryProtocolsRPCMethodNumbersMatchTheGoldenList() {
     let numbers = Method.allCases.map(\.rawValue)
     #expect(
       numbers == [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24] + Array(32...36)
@@ -93,7 +93,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(FrameError.bodyTooLarge(length: 1, limit: 0).code == .resourceExhausted)
   }
 
-  @Test func wrongDirectionsUnknownFlagsAndReservedStreamsAreRejected() throws {
+  @Test func theFrameParserRejectsClientResponsesServerRequestsUnknownFlagsAndStreamZeroRequests() throws {
     let response = frame([], flags: FrameFlags.response)
     let request = frame([])
     #expect(throws: FrameError.responseFromClient) { try parse(response, side: .server) }
@@ -106,7 +106,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(try parse(frame([], method: 999), side: .server).frames.first?.0.method == nil)
   }
 
-  @Test(arguments: seeds(3)) func randomBytesParseAsTheProtocolSpecifies(seed: UInt64) {
+  @Test(arguments: seeds(3)) func theFrameParserAgreesWithAReferenceValidatorOnRandomBytesAndLosesNone(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for _ in 0..<20_000 {
       var bytes = (0..<Int.random(in: 0...80, using: &generator)).map { _ in
@@ -159,7 +159,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(body == Array("no".utf8))
   }
 
-  @Test func onlyTheNativeConnectionPrefaceIsRecognizedAsNative() {
+  @Test func theBinaryProtocolsPrefaceIsDistinguishedFromHTTPAndFromAnIncompletePreface() {
     var out = OutBuffer()
     defer { out.free() }
     Preface.append(to: &out)
@@ -176,7 +176,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func aHelloFrameRoundTripsOnStreamZero() throws {
+  @Test func theServersHandshakeFrameRoundTripsWithStreamIDZero() throws {
     var out = OutBuffer()
     defer { out.free() }
     var hello = Hello()
@@ -194,7 +194,7 @@ extension OutBuffer {
 }
 
 @Suite struct OutBufferTests {
-  @Test func aBufferKeepsItsContentsWhenItGrowsOrIsTrimmed() {
+  @Test func anOutputBufferKeepsItsRemainingBytesWhenItGrowsOrDropsBytesFromEitherEnd() {
     var out = OutBuffer()
     var expected: [UInt8] = []
     for at in 0..<5_000 {

@@ -127,7 +127,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
   }
 
   /// Bytes are flipped, inserted and removed.
-  @Test(arguments: seeds(3)) func mutatedMessagesAreDecodedOrRejected(seed: UInt64) {
+  @Test(arguments: seeds(3)) func randomlyMutatedProtobufMessagesNeverTrapADecoder(seed: UInt64) {
     var generator = SeededGenerator(seed)
     var accepted = 0
     var rejected = 0

@@ -234,7 +234,8 @@ private struct Script {
     return last.kind == HTTP2Frame.Kind.reset && last.payload == bigEndian(HTTP2Error.streamClosed.rawValue)
   }
 
-  @Test(arguments: seeds(400)) func aSessionHandlesRandomFramesAsNghttp2Does(seed: UInt64) throws {
+  @Test(arguments: seeds(400))
+  func theHTTP2ServerAgreesWithNghttp2OnCompletedRequestsAndConnectionErrorsForRandomFrames(seed: UInt64) throws {
     var script = Script(seed: seed)
     let rig = try HTTP2Rig(limits)
     let other = NghttpServer(limits)

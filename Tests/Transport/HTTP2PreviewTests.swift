@@ -17,14 +17,14 @@ struct HTTP2PreviewTests {
 
   private var headers: [UInt8] { frame(kind: HTTP2Frame.Kind.headers, flags: 4, [0x83, 0x86]) }
 
-  @Test func peekingAtReceivedBytesFindsAGRPCRequestBehindControlFrames() {
+  @Test func theGRPCRequestLookaheadSkipsLeadingPingAndWindowUpdateFrames() {
     let ping = frame(kind: HTTP2Frame.Kind.ping, flags: 0, [UInt8](repeating: 0, count: 8))
     let window = frame(kind: HTTP2Frame.Kind.window, flags: 0, [0, 0, 1, 0])
     #expect(preview(headers + data([1, 2, 3])) == [1, 2, 3])
     #expect(preview(window + ping + headers + data([1, 2, 3])) == [1, 2, 3])
   }
 
-  @Test func peekingFindsOnlyASingleCompleteUnpaddedUncompressedGRPCRequest() {
+  @Test func theGRPCRequestLookaheadIgnoresPartialPipelinedPaddedAndCompressedRequests() {
     let request = headers + data([1, 2, 3])
     for count in 0..<request.count { #expect(preview(Array(request[..<count])) == nil) }
     #expect(preview(request + request) == nil)

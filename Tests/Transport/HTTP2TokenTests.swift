@@ -36,7 +36,7 @@ import Testing
     #expect(try tokens(blocks, isAsked: false) == [String](repeating: "", count: 8))
   }
 
-  @Test func aCachedHeaderBlockNeverYieldsTheAuthTokenOfAnotherBlock() throws {
+  @Test func eachHTTP2RequestGetsItsOwnAuthTokenWhenHPACKHeaderBlocksRepeatAndAlternate() throws {
     let without: [UInt8] = [0x83, 0x86, 0xc1, 0xc0]
     let (a, b) = (without + [0xbf], without + [0xbe])
     let blocks = [plain + kept("token", "a") + kept("token", "b"), a, a, b, b, a, without, without]

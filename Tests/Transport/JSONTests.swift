@@ -106,7 +106,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(rejection(#"{"success":[null]}"#, "TxnRequest") != nil)
   }
 
-  @Test func nestingDepthIsBoundedAndDeepRequestsConvertQuickly() throws {
+  @Test func jsonToProtobufConversionRejectsExcessiveNestingAndConvertsADeepTxnWithinTenSeconds() throws {
     let deep = String(repeating: "[", count: 100_000)
     #expect(rejection(deep) == "exceeded max depth")
     // Transactions in each other with two MiB inside the innermost: time must not grow with depth times size.

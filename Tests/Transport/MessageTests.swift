@@ -140,7 +140,7 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try StatusResponse(bytes) } == response)
   }
 
-  @Test func aHelloMatchesGoldenBytes() throws {
+  @Test func theServersHandshakeMessageEncodesToAndDecodesFromGoldenBytes() throws {
     var hello = Hello()
     hello.maxBodyBytes = 2_097_152
     hello.maxStreams = 1024
@@ -151,7 +151,7 @@ private let second = KeyValue(key: [0x62])
   }
 
   /// Handwritten types read and write every field that proto/ defines for their messages, as generated ones do.
-  @Test func handwrittenMessagesRoundTripEveryField() throws {
+  @Test func nonGeneratedProtobufCodecsRoundTripEveryFieldInTheProtoFiles() throws {
     func check<M: ProtoEncodable>(_ message: String, _ read: (UnsafeRawBufferPointer) throws -> M) throws {
       let full = try FullMessage.bytes(#require(MessageTable.services.message(message)))
       #expect(try withExactBytes(full) { bytes throws in try read(bytes).encoded() } == full, "\(message)")
@@ -177,7 +177,7 @@ private let second = KeyValue(key: [0x62])
     #expect(key == [0x62, 0x62])
   }
 
-  @Test func malformedProtobufGivesTypedErrors() {
+  @Test func theProtobufDecoderReportsTheSpecificCauseForEachKindOfMalformedInput() {
     func failure(_ text: String) -> ProtoError? {
       do {
         _ = try withExactBytes(hex(text)) { bytes throws(ProtoError) in try RangeRequestView(bytes).limit }

@@ -40,7 +40,7 @@ struct MoveTests {
     #expect(chosen == expected)
   }
 
-  @Test func aBusyReactorStillGetsConnectionsOnceTheOthersAreFull() throws {
+  @Test func aBusyEventLoopGetsNewConnectionsOnlyOnceTheIdleOneIsAtItsConnectionLimit() throws {
     let group = try ReactorGroup(count: 2)
     defer { group.free() }
     group.publish(load: 1_000, of: 0)
@@ -50,7 +50,7 @@ struct MoveTests {
     #expect(group.connections(0) == 2 && group.connections(1) == 2)
   }
 
-  @Test func theBalancerActsOnlyOnALastingImbalance() {
+  @Test func connectionsMigrateBetweenEventLoopsOnlyAfterTwoConsecutiveSamplesOfUnevenLoad() {
     var balancer = Balancer()
     let gaps = [(900, 0), (100, 0), (900, 0), (900, 100), (900, 0), (900, 800), (250, 0), (250, 0)].map {
       balancer.gap(own: $0, least: $1)
@@ -59,7 +59,7 @@ struct MoveTests {
   }
 
   @Test(arguments: [([800], 0), ([400, 400], 1), ([200, 200, 200, 200], 2), ([0, 700, 100], 1)])
-  func connectionMovesNeverWidenTheLoadGap(loads: [Int], moved: Int) {
+  func migratingConnectionsBetweenEventLoopsNeverIncreasesTheirLoadDifference(loads: [Int], moved: Int) {
     var gap = 800
     #expect(loads.filter { Balancer.takes($0, from: &gap) }.count == moved)
     #expect(abs(gap) <= 800)

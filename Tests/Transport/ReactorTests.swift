@@ -11,7 +11,7 @@ struct ReactorTests {
   static let kinds = reactorKinds
 
   @Test(arguments: kinds)
-  func pipelinedResponsesKeepTheirOrderAtEverySplit(_ kind: ReactorKind) throws {
+  func pipelinedRequestsAreAnsweredInOrderWhereverTheirBytesAreSplitAcrossWrites(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let stream = request("E", "first") + request("E", "") + request("E", "the third one is longer") + request("E", "4")
@@ -75,7 +75,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func deferredResponsesArriveInRequestOrder(_ kind: ReactorKind) throws {
+  func asynchronousResponsesToPipelinedRequestsArriveInRequestOrder(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -169,7 +169,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func excessConnectionsAreClosedSilentlyWhileTooManyAwaitRejection(_ kind: ReactorKind) throws {
+  func connectionsOverTheLimitAreClosedWithoutAReplyWhileTooManyOthersAwaitAnErrorReply(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
     limits.rejections = 1

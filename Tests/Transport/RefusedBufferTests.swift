@@ -42,7 +42,7 @@ import Testing
   }
 
   /// More than 4 GiB, counted and never written.
-  @Test func aFrameWhoseBodyOverflowsTheLengthFieldIsDiscarded() {
+  @Test func anOutgoingFrameTooLongForIts32BitLengthFieldIsRemovedFromTheOutputBuffer() {
     rejecting(beyond: 1 << 10) {
       var buffer = OutBuffer.fallible
       defer { buffer.free() }
@@ -81,7 +81,7 @@ import Testing
     }
   }
 
-  @Test func anOrdinaryBufferGrowsPastTheAllocationLimitOfFallibleBuffers() {
+  @Test func simulatedAllocationFailuresDoNotAffectABufferThatHasNotOptedInToThem() {
     rejecting(beyond: 100) {
       var buffer = OutBuffer()
       defer { buffer.free() }
@@ -129,7 +129,7 @@ import Testing
 
   /// `written` bytes are in the buffer already, and may have passed the place of a header without a cut.
   @Test(arguments: [0, 1, 16_383, 16_384, 16_385, 40_000])
-  func splittingIntoFramesDuringOrAfterAnAppendGivesTheSameBytes(_ written: Int) {
+  func reservingHTTP2FrameHeadersWhileWritingAPayloadGivesTheSameBytesAsInsertingThemLater(_ written: Int) {
     let period = FrameCuts.headSize + FrameCuts.frameSize
     func framed(_ count: Int, isAround: Bool) -> (bytes: [UInt8], next: Int) {
       var buffer = OutBuffer()

@@ -6,7 +6,7 @@ import Testing
 struct RingPolicyTests {
   /// The features of Linux 6.1, 6.12, 6.14 and 6.15.
   @Test(arguments: [(0x1FFF as UInt32, false), (0xFFFF, false), (0x1FFFF, false), (0x3FFFF, true)])
-  func autoModeAcceptsIOUringOnlyIfIdleTimeIsNotCountedAsIOWait(features: UInt32, isAccepted: Bool) {
+  func ioUringIsChosenAutomaticallyOnlyIfTheKernelCanWaitWithoutCountingIOWait(features: UInt32, isAccepted: Bool) {
     #expect(ReactorKind.auto.accepts(ringFeatures: features) == isAccepted)
     #expect(ReactorKind.ioUring.accepts(ringFeatures: features))
   }
@@ -18,7 +18,7 @@ struct RingPolicyTests {
     #expect(server.kinds == [isAccepted ? "io_uring" : "epoll (io_uring counts idle time as iowait before Linux 6.15)"])
   }
 
-  @Test func allRingsShareOneBudgetOfReceiveBuffers() {
+  @Test func theReceiveBuffersOfAllIOUringInstancesTotalAtMost16MiB() {
     for reactors in 1...64 {
       let buffers = ReceiveBuffers(reactors: reactors)
       #expect(reactors * Int(buffers.count * buffers.size) <= 16 << 20)

@@ -143,7 +143,7 @@ struct SecureReactorTests {
   static let kinds = reactorKinds
 
   @Test(arguments: kinds)
-  func pipelinedTLSRequestsAreServedAtAnySplit(_ kind: ReactorKind) throws {
+  func pipelinedTLSRequestsAreAllAnsweredWhenTheCiphertextArrivesInFragments(_ kind: ReactorKind) throws {
     let server = try SecureServer(kind)
     defer { server.stop() }
     let stream = request("E", "first") + request("D", "later") + request("E", "")

@@ -56,7 +56,7 @@ struct TransportTests {
   }
 
   /// A socket in flight to a reactor counts toward that reactor's capacity.
-  @Test func socketAssignmentRespectsEachReactorsCapacity() throws {
+  @Test func acceptedSocketsAreAssignedOnlyToEventLoopsBelowTheirConnectionLimit() throws {
     let group = try ReactorGroup(count: 3)
     defer { group.free() }
     var given = [0, 0, 0]

@@ -74,7 +74,7 @@ import Testing
   }
 
   /// The search for groups after a corrupt place skips holes, but never a group.
-  @Test func aSyncedWALGroupLostToAFileHoleIsReportedAsCorruption() throws {
+  @Test func openingTheWALReportsCorruptionIfASyncedWriteHasBecomeASparseFileHole() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     for length in [1 << 20, 3 << 20] {

@@ -116,7 +116,7 @@ import Testing
   }
 
   /// The same corruption within the last segment, where only the durable position reveals it.
-  @Test func theDurablePositionDistinguishesCorruptionFromATornTail() throws {
+  @Test func aBitFlipInSyncedDataOfTheLastWALSegmentIsReportedAsCorruptionAndNotATornWrite() throws {
     let (device, _, options) = try build(clean: true, segments: 1)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -164,7 +164,7 @@ import Testing
 
   /// After a clean stop, recovery skips the empty rest of the last segment. After a crash it reads the rest, unless
   /// that is a hole.
-  @Test func recoverySkipsASegmentsEmptyTailAfterACleanCloseOrIfItIsSparse() throws {
+  @Test func walRecoveryReadsASegmentsUnusedSpaceOnlyAfterACrashAndIfItIsNotAFileHole() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     options.groupSize = 8 << 10
@@ -281,7 +281,7 @@ import Testing
   }
 
   /// Many restarts between two checkpoints use little disk space.
-  @Test func repeatedReopeningUsesLittleDiskSpace() throws {
+  @Test func reopeningTheWALRepeatedlyDoesNotCostAWholeSegmentOfDiskSpaceEachTime() throws {
     let (device, entries, options) = try build(clean: true)
     for _ in 0..<20 { #expect(try replay(device, options).log.entries == entries) }
     let total = device.fileNames.reduce(0) { $0 + (device.contents($1)?.count ?? 0) }
@@ -322,7 +322,8 @@ import Testing
   /// The last group has false fields under valid checksums. No torn write produces those, so they are not a torn tail,
   /// although no later group proves the place durable. A repair truncates nothing that it replays.
   @Test(arguments: zip([24, 24, 24, 28, 28, 64], [98, 240, 4000, 1, 9, 77] as [UInt32]))
-  func inconsistentGroupFieldsAreCorruptionAndNotATornTail(_ field: Int, _ value: UInt32) throws {
+  func aFinalWALWriteWithAValidChecksumButFalseHeaderFieldsIsNotTakenForATornWrite(_ field: Int, _ value: UInt32) throws
+  {
     let (device, entries, plain) = try build(clean: false, segments: 1)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -339,7 +340,7 @@ import Testing
   }
 
   /// Metadata that does not fit in a segment's first block is rejected before the next segment is created.
-  @Test func oversizedMetadataIsReportedAsCorruption() throws {
+  @Test func walReplayReportsCorruptionIfAMetadataRecordCannotFitInASegmentsFirstBlock() throws {
     var options = smallOptions()
     options.segmentSize = 16 << 10
     let device = SimulatedLogDevice()

@@ -7,7 +7,7 @@ import Testing
 struct GroupBufferTests {
   /// The last size exceeds the buffer. A group that is reset without a seal leaves its bytes too.
   @Test(arguments: [true, false], [3000, 9000, 40_000])
-  func aReusedGroupBufferPadsWithZeros(isSealed: Bool, earlierSize: Int) {
+  func aReusedWALWriteBufferIsZeroPaddedAfterItsLastRecord(isSealed: Bool, earlierSize: Int) {
     let buffer = GroupBuffer(slot: 0, capacity: 16 << 10)
     let start = LogPosition(generation: 1, offset: 4096)
     for size in [earlierSize, 10, 4200] {

@@ -4,7 +4,9 @@ import NeedletailWAL
 import Testing
 
 @Suite struct ReadingTests {
-  @Test(arguments: seeds(3)) func readsReturnCurrentEntriesAndNoSupersededOnes(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func walReadsReturnTheNewestEntryAtEachIndexAfterLaterTermsOverwriteTheLogsTail(
+    seed: UInt64
+  ) throws {
     var generator = SeededGenerator(seed)
     var options = smallOptions()
     options.segmentSize = 2 << 20

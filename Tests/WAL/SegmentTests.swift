@@ -43,7 +43,7 @@ import Testing
 
   /// Only a prefix is recycled, and superseded records count. The newest hard state, marker and IDs outlive their
   /// segments.
-  @Test func recyclingRemovesOnlyAPrefixAndKeepsTheLatestState() throws {
+  @Test func walRecyclingRemovesOnlyTheOldestSegmentsAndKeepsHardStateSnapshotIndexAndMetadata() throws {
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     try wal.append(metadata: [1, 2, 3])
@@ -96,7 +96,7 @@ import Testing
   }
 
   /// A completion for (i, t1) never acknowledges (i, t2).
-  @Test func supersedingAnEntryLowersTheDurableIndex() throws {
+  @Test func overwritingARaftEntryInTheWALLowersTheIndexReportedAsSyncedToJustBeforeIt() throws {
     let device = SimulatedLogDevice()
     device.isEager = { false }
     let wal = try WAL.open(device: device, options: oneSegment()) { _ in }
@@ -115,7 +115,7 @@ import Testing
   }
 
   /// Completions out of order acknowledge nothing until the prefix is complete.
-  @Test func outOfOrderCompletionsAcknowledgeOnlyAPrefix() throws {
+  @Test func aCompletedWALWriteIsNotAcknowledgedUntilAllEarlierWritesHaveCompleted() throws {
     let device = SimulatedLogDevice()
     device.chooseCompletion = { $0 - 1 }
     let wal = try WAL.open(device: device, options: oneSegment()) { _ in }
@@ -156,7 +156,7 @@ import Testing
     #expect(try replay(device, smallOptions()).log.entries == entries)
   }
 
-  @Test func openRejectsInvalidSegmentAndGroupOptions() throws {
+  @Test func openingTheWALRejectsInvalidSegmentSizesWriteSizesQueueDepthsAndSpareCounts() throws {
     func options(_ change: (inout WALOptions) -> Void) -> WALOptions {
       var options = smallOptions()
       change(&options)

@@ -48,7 +48,7 @@ import Testing
 
   /// Opened on one thread, run on another, which sleeps on the completion descriptor.
   @Test(arguments: paths)
-  func theCompletionDescriptorSignalsFinishedWrites(_ path: WALOptions.Path) throws {
+  func theWALsEventfdBecomesReadableWhenAWriteCompletes(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = path
@@ -115,7 +115,7 @@ import Testing
   }
 
   /// Memory file systems and odd directories.
-  @Test func aLogOpensOnTmpfsAndReportsInvalidDirectories() throws {
+  @Test func theWALCanBeCreatedOnTmpfsButNotUnderAMissingParentOrAtARegularFilesPath() throws {
     try withDirectory(in: "/dev/shm") { directory in
       let wal = try WAL.open(directory: directory, options: smallOptions()) { _ in }
       try wal.append(Entry(index: 1, term: 1, payload: [1, 2, 3]))

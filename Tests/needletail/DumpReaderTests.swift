@@ -23,7 +23,7 @@ private let printed = "VERSION=3\nformat=print\nHEADER=END\n"
 
 @Suite struct DumpReaderTests {
   @Test(arguments: [1, 2, 7, 4096], ["\n", "\r\n"])
-  func printableAndHexDumpsAreBothParsed(chunk: Int, newline: String) throws {
+  func theMdbDumpReaderDecodesPrintAndHexFormatsWithAnyChunkSizeAndLineEnding(chunk: Int, newline: String) throws {
     let lines = [
       "VERSION=3", "format=print", "database=a=b", "dupsort=0", "HEADER=END", #" \\\5c\0a"#, " x ", "DATA=END", "",
       "VERSION=3", "mapsize=1", "HEADER=END", " 00Ff", " ", "DATA=END",

@@ -91,7 +91,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(try limits("--grpc-keepalive-interval=0").keepAlive_ms > 1 << 39)
   }
 
-  @Test func unsupportedOrInvalidSettingsAreRejected() {
+  @Test func invalidURLTimingLoggingAndEtcdV2FlagsAreRejectedWithAMessageNamingTheProblem() {
     for (words, part) in [
       (["--initial-cluster", "a=http://x:2380,b=http://x:2380"], "duplicate url"),
       (["--listen-peer-urls", "name"], "neither http"),
@@ -343,7 +343,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     }
   }
 
-  @Test func eachFlagThatStoresAValueChangesADifferentServerOption() throws {
+  @Test func eachServerOptionFlagChangesTheConfigurationInAWayThatNoOtherFlagDoes() throws {
     var seen: Set = [String(reflecting: ServerOptions.standard)]
     let values = ["true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar"]
     for flag in FlagTable.server.flags where flag.store != nil {

@@ -21,14 +21,14 @@ import Testing
     #expect(!CheckReport(latencies: spread, errors: [:], seconds: 10).show(rate: 150))
   }
 
-  @Test func checkReportsRoundNumbersToAFixedNumberOfDecimals() {
+  @Test func numbersInTheCheckCommandsOutputAreRoundedToFixedDecimalsWithoutNegativeZero() {
     #expect(CheckReport.fixed(0.765173, 6) == "0.765173" && CheckReport.fixed(0.0443789, 6) == "0.044379")
     #expect(CheckReport.fixed(23.494, 2) == "23.49" && CheckReport.fixed(-0.5, 2) == "-0.50")
     #expect(CheckReport.fixed(0, 6) == "0.000000" && CheckReport.fixed(-0.001, 2) == "0.00")
   }
 
   /// etcdctl's workloads, by both of their names.
-  @Test func checkWorkloadsHaveEtcdctlsSizesUnderTheirShortAndLongNames() {
+  @Test func checkPerfAndDatascaleLoadNamesSelectTheSameRatesClientsAndKeyCountsAsInEtcdctl() {
     for (short, long, rate, clients, pairs) in [
       ("s", "small", 150, 50, 10_000), ("m", "medium", 1_000, 200, 100_000), ("l", "large", 8_000, 500, 1_000_000),
       ("xl", "xLarge", 15_000, 1_000, 3_000_000),

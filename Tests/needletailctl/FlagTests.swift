@@ -50,7 +50,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     #expect(try command.parse(rest).arguments == [bytes])
   }
 
-  @Test func twoWordCommandsAreFoundAmongFlags() throws {
+  @Test func aTwoWordSubcommandIsRecognizedWithFlagsBeforeAndBetweenItsWords() throws {
     #expect(try parse("endpoint", "status").0.name == "endpoint status")
     #expect(try parse("--endpoints", "a:1", "endpoint", "-w", "json", "health").1.text("endpoints") == "a:1")
     #expect(try Command.find([Array("endpoint".utf8)]) == nil)
@@ -112,7 +112,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     }
   }
 
-  @Test func getFlagsBuildTheRangeRequestOrAreRejected() throws {
+  @Test func getCommandFlagsSetTheRangeRequestsFieldsAndInvalidOrConflictingOnesAreRejected() throws {
     func request(_ words: String...) throws(Failure) -> RangeRequest {
       guard let (command, rest) = try Command.find((["get"] + words).map { Array($0.utf8) }) else {
         throw .message("help")

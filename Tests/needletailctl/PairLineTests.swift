@@ -29,7 +29,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
 }
 
 @Suite struct PairLineTests {
-  @Test func validJSONLinesAreParsed() throws {
+  @Test func theJSONLinesDumpReaderDecodesKeysAndValuesWithEscapesBase64AndAnyFieldOrder() throws {
     let lines: [(String, String, String)] = [
       (#"{"key": "a", "value": "b"}"#, "a", "b"),
       (#"{"key":"a","value":"b"}"#, "a", "b"),
@@ -80,12 +80,12 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     for size in 0..<line.count { #expect(throws: PairLineError.self) { try read(Array(line[..<size])) } }
   }
 
-  @Test func textIsWrittenAsStringsAndBinaryAsBase64() {
+  @Test func aJSONLinesDumpWritesUTF8PairsAsStringsAndOtherPairsAsBase64() {
     #expect(write(Array("a".utf8), Array("x\ny".utf8)) == Array((#"{"key": "a", "value": "x\ny"}"# + "\n").utf8))
     #expect(write(Array("a".utf8), [0xFF]) == Array((#"{"key64": "YQ==", "value64": "/w=="}"# + "\n").utf8))
   }
 
-  @Test(arguments: seeds(3)) func randomKeyValuePairsRoundTrip(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func randomKeyValuePairsRoundTripThroughTheJSONLinesDumpFormat(seed: UInt64) throws {
     var state = seed
     func next(_ bound: Int) -> Int {
       state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407

@@ -148,7 +148,7 @@ private final class Counter: @unchecked Sendable {
     #expect(server.contents[Array("foo".utf8)]?.value == Array("a\nb".utf8))
   }
 
-  @Test func endpointStatusPrintsEachFormatAndHealthReportsAlarms() throws {
+  @Test func endpointStatusPrintsInTheRequestedFormatAndEndpointHealthFailsOnAnActiveAlarm() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let name = server.endpoint.text
@@ -180,7 +180,7 @@ private final class Counter: @unchecked Sendable {
     #expect(json.hasPrefix("[{\"endpoint\":\"\(name)\",\"health\":true,\"took\":\"") && json.hasSuffix("s\"}]\n"))
   }
 
-  @Test func endpointHashKVPrintsEachFormatAndReportsErrors() throws {
+  @Test func endpointHashKVPrintsTheHashInTheRequestedFormatAndFailsOnAFutureRevision() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let name = server.endpoint.text
@@ -210,7 +210,7 @@ private final class Counter: @unchecked Sendable {
     #expect(rejected.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
   }
 
-  @Test func checkFailsOnAnUnknownWorkloadANonEmptyPrefixOrMissingMetrics() throws {
+  @Test func checkCommandsFailOnAnUnknownLoadNameANonEmptyKeyPrefixOrAMissingMemoryMetric() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for word in ["perf", "datascale"] {
@@ -394,7 +394,7 @@ private final class Counter: @unchecked Sendable {
     #expect(gone.status == 1 && gone.errors.hasPrefix("Failed to defragment etcd member[\(socket)] ("))
   }
 
-  @Test func aFailedLoadReportsWhereToResume() throws {
+  @Test func aFailedLoadCommandReportsHowManyInputLinesToSkipWhenResuming() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let lines = (0..<100).map { #"{"key": "k\#($0)", "value": "v"}"# }

@@ -98,7 +98,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     }
   }
 
-  @Test func jsonStringsEscapeHTMLOnlyOnRequest() {
+  @Test func jsonStringsEscapeAngleBracketsAndAmpersandsOnlyWithTheHTMLEscapingOption() {
     func json(_ string: String, _ likeGo: Bool) -> String {
       text { $0.appendJSONString(Array(string.utf8), escapingHTML: likeGo) }
     }

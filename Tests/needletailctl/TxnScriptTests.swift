@@ -12,7 +12,7 @@ import Testing
     return "no failure"
   }
 
-  @Test func comparisonsAreParsedOrRejectedWithTheReason() throws {
+  @Test func theTxnCommandParsesEtcdctlComparisonSyntaxAndQuotesMalformedLinesInItsError() throws {
     let key = KeyRange.key(Array("a b".utf8))
     #expect(try comparison(#"ver("a b") = "3""#) == Compare(key, .equal, .version(3)))
     #expect(try comparison(#"version("a b")!= "3""#) == Compare(key, .notEqual, .version(3)))
@@ -38,7 +38,7 @@ import Testing
     #expect(failure { _ = try comparison(#"mod("a\q") = "1""#) }.hasPrefix("malformed comparison: "))
   }
 
-  @Test func operationsAreParsedOrRejectedWithTheReason() throws {
+  @Test func theTxnCommandParsesPutGetAndDelLinesAndRejectsUnknownOperationsAndFlags() throws {
     func operation(_ text: String) throws -> TxnOperation { try TxnScript.operation(Array(text.utf8)) }
     #expect(
       try operation(#"put "k 1" 'v "2"'"#) == .put(PutRequest(key: Array("k 1".utf8), value: Array(#"v "2""#.utf8))))

@@ -24,15 +24,16 @@ struct CleanCloseTests {
     range = try fixture.rangeOfNextWrite()
   }
 
-  @Test func reopeningAfterACleanCloseSkipsNoTransactionNumbers() throws {
+  @Test func reopeningAfterACleanCloseDoesNotSkipTransactionIDsAsCrashRecoveryDoes() throws {
     for _ in 0..<3 { #expect(try fixture.rangeOfNextWrite() == range) }
     #expect(try fixture.turnTaker().generation == 1)
     let pin = try Pinned(fixture.reader())
     #expect(try fixture.rangeOfNextWrite() == range && pin.generation == 1)
   }
 
-  @Test(arguments: [true, false]) func reopeningAfterACrashSkipsToANewRangeOfTransactionNumbers(takesTurns: Bool) throws
-  {
+  @Test(arguments: [true, false]) func reopeningAfterACrashSkipsTheTransactionIDsThatTheCrashedWriterMayHaveUsed(
+    takesTurns: Bool
+  ) throws {
     let database = try fixture.open { $0.takesTurns = takesTurns }
     try database.write(generations: 2...2)
     #expect(database.lives == range + (takesTurns ? 0 : 1))
@@ -46,14 +47,14 @@ struct CleanCloseTests {
     reader.close()
   }
 
-  @Test(arguments: 0...1) func anInvalidMetaPageForcesANewRangeOfTransactionNumbers(slot: Int) throws {
+  @Test(arguments: 0...1) func reopeningWithOneCorruptMetaPageSkipsTransactionIDsAsAfterACrash(slot: Int) throws {
     var bytes = try fixture.bytes
     bytes[4096 * slot + 100] ^= 1
     try Data(bytes).write(to: URL(filePath: fixture.path))
     #expect(try fixture.rangeOfNextWrite() == range + 1)
   }
 
-  @Test func aWriteAfterTheExitHandlerFirstClearsTheCleanCloseMark() throws {
+  @Test func beginningAWriteAfterTheAtexitCheckpointMarksTheFileAsNotCleanlyClosed() throws {
     let database = try fixture.turnTaker()
     try database.write(generations: 2...2)
     #expect(database.saveAtExit() == nil)
@@ -63,7 +64,7 @@ struct CleanCloseTests {
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
   }
 
-  @Test func aWritersExitWhileAReaderIsOpenKeepsTheRangeOfTransactionNumbers() throws {
+  @Test func aWritersAtexitCheckpointCountsAsACleanCloseEvenWhileAReaderHasTheFileOpen() throws {
     let (database, reader) = (try fixture.turnTaker(), try fixture.reader())
     database.turns?.background.stop()
     try database.write(generations: 2...2)

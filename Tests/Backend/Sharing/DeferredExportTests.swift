@@ -47,7 +47,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 8)
   }
 
-  @Test func aCheckpointShowsReadersOnlyTheUpdatesAndLayoutThatItSynced() throws {
+  @Test func aCheckpointDoesNotExposeDurableModeCommitsMadeAfterItBeganToReaderProcesses() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...4, syncs: true)

@@ -26,7 +26,7 @@ struct SharedOpeningTests {
     return try Database(store: database, path: fixture.path, options: options)
   }
 
-  @Test func unsharedOpensCreateNoSharedMemoryFile() throws {
+  @Test func aSingleProcessOpenExcludesConflictingMultiProcessOpensAndLeavesNoSharedMemoryFile() throws {
     let reader = try fixture.open { $0.readOnly = true }
     #expect(throws: inUse) { try fixture.writer() }
     reader.close()
@@ -49,7 +49,7 @@ struct SharedOpeningTests {
     #expect(try reader.generation == 2)
   }
 
-  @Test func theLastWriterToCloseRestoresTheUnsharedFileFormat() throws {
+  @Test func closingTheOnlyMultiProcessWriterRestoresTheSingleProcessFormatVersion() throws {
     let writer = try fixture.writer()
     #expect(try fixture.formats == [3, 3])
     writer.close()
@@ -58,7 +58,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [2, 2])
   }
 
-  @Test func onlyWritersConvertTheFileFormat() throws {
+  @Test func onlyWritableOpensConvertAFileBetweenTheSingleAndMultiProcessFormats() throws {
     for expected: UInt8 in [1, 3] {
       let before = try fixture.bytes
       #expect(try fixture.reader().generation == 1)
@@ -71,7 +71,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1] && unshared.generation == 1)
   }
 
-  @Test func aWriterStartsWhileReadersHaveAnUnconvertedFileOpen() throws {
+  @Test func aMultiProcessWriterCanOpenAndCommitToASingleProcessFormatFileThatReadersHaveOpen() throws {
     let reader = try fixture.reader()
     let earlier = try earlierReader()
     var writer = try fixture.writer(crashes: true)
@@ -91,7 +91,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func pagesKeptForOldVersionReadersAreReleasedOnceTheReaderReadsAgain() throws {
+  @Test func pagesKeptInCaseAReaderRunsAnOlderReleaseAreFreedOnceItReadsThroughSharedMemory() throws {
     let reader = try fixture.reader()
     let writer = try fixture.writer()
     try writer.write(generations: 2...2)
@@ -103,7 +103,7 @@ struct SharedOpeningTests {
     #expect(FileLock.isInUse(fixture.path))
   }
 
-  @Test func aSoleReaderOfAnEarlierReleaseExcludesAWriter() throws {
+  @Test func aWriterCannotOpenAFileHeldOnlyByAReaderThatUsesTheFlockOfOlderReleases() throws {
     _ = try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
     #expect(try fixture.formats == [1, 1])
   }
@@ -121,7 +121,9 @@ struct SharedOpeningTests {
     #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
   }
 
-  @Test(arguments: [false, true]) func anUnsharedOpenOfANewFileTellsOldReadersThatTheirFileWasReplaced(readOnly: Bool)
+  @Test(arguments: [false, true]) func aSingleProcessOpenOfAReplacementFileMakesReadersOfTheOldFileFailWithReplaced(
+    readOnly: Bool
+  )
     throws
   {
     let reader = try fixture.reader()
@@ -156,7 +158,7 @@ struct SharedOpeningTests {
     #expect(joined?.readers.participant?.memory[.nonce].relaxed != nonce)
   }
 
-  @Test func aReadOnlyOpenBesideSharedReadersSeesLaterCommits() throws {
+  @Test func aPlainReadOnlyOpenOfAFileAlreadyOpenInMultiProcessModeSeesLaterCommits() throws {
     let readers = try [fixture.reader(), fixture.open { $0.readOnly = true }]
     try fixture.writer().write(generations: 2...2)
     #expect(try readers.map { try $0.generation } == [2, 2])
@@ -176,7 +178,7 @@ struct SharedOpeningTests {
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_size == 15)
   }
 
-  @Test func aWriterIgnoresAnImpossibleFileLayoutInSharedMemory() throws {
+  @Test func anOpeningWriterIgnoresAnOutOfRangeBitmapPositionInTheSharedMemoryFile() throws {
     let reader = try fixture.reader()
     let memory = try #require(reader.readers.participant?.memory)
     (memory.descriptor(of: memory[.current].relaxed).words + 3).relaxed = 1000
@@ -184,7 +186,7 @@ struct SharedOpeningTests {
     #expect(try fixture.writer().hasFirstFormat)
   }
 
-  @Test func aSymlinkJoinsASharedDatabaseAndAHardLinkIsRejected() throws {
+  @Test func aFileOpenInMultiProcessModeCanBeOpenedThroughASymlinkButNotThroughAHardLink() throws {
     let writer = try fixture.writer()
     var options = DatabaseOptions()
     options.readOnly = true

@@ -11,7 +11,7 @@ struct SharedReadingTests {
 
   init() throws { fixture = try SharedFixture() }
 
-  @Test func aPinnedSnapshotIsUnchangedByLaterCommitsAndItsReaderIsReported() throws {
+  @Test func aPinnedSnapshotIgnoresLaterCommitsAndTheWriterListsItsPIDAsBlockingPageReuse() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.open { $0.readOnly = true }
@@ -164,7 +164,7 @@ struct SharedReadingTests {
     #expect(try SharingReport(path: fixture.path)?.readers.first?.transactions.count == pins.count)
   }
 
-  @Test func readersAreRejectedWhenAllSlotsAreTaken() throws {
+  @Test func aNewReaderFailsWithReadersFullWhenTheSharedMemoryReaderTableHasNoFreeSlot() throws {
     let writer = try fixture.writer()
     let reader = try fixture.reader()
     // Leaves the reader its first block and the last one.
@@ -179,7 +179,7 @@ struct SharedReadingTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test(arguments: seeds(3)) func aCorruptSnapshotDescriptorInSharedMemoryNeverCrashesAReader(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func corruptSnapshotMetadataInTheSharedMemoryFileNeverCrashesAReader(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)

@@ -11,7 +11,9 @@ struct SharingModelTests {
   typealias Model = SharingModel
 
   @Test(arguments: Model.Scenario.all, Model.Ordering.allCases)
-  func theFileSharingProtocolKeepsItsInvariantsInEveryInterleaving(scenario: Model.Scenario, ordering: Model.Ordering)
+  func noInterleavingOfTheMultiProcessModelTearsASnapshotReusesAPinnedPageOrLeaksAPage(
+    scenario: Model.Scenario, ordering: Model.Ordering
+  )
     throws
   {
     let result = SharingExplorer(scenario, ordering)
@@ -40,7 +42,7 @@ struct SharingModelTests {
   }
 
   /// Also shows that per-location buffers allow more than FIFO buffers do.
-  @Test func publishingASnapshotNeedsAReleaseStoreOnlyUnderWeakMemoryOrdering() {
+  @Test func theModelCheckerFindsThatARelaxedStoreTearsSnapshotMetadataUnderPSOButNotTSO() {
     #expect(SharingExplorer(.commits, .fifo, mutant: .relaxedPublication).violation == nil)
     let result = SharingExplorer(.commits, .perLocation, mutant: .relaxedPublication)
     #expect(result.violation == .tornDescriptor)

@@ -3,7 +3,8 @@
 import Testing
 
 struct StatusModelTests {
-  @Test(arguments: [false, true]) func theSharedReplicaStatusKeepsItsGuaranteesInEveryInterleaving(
+  @Test(arguments: [false, true])
+  func inTheModelAReplicasSharedMemoryReaderNeverSeesDataOlderThanItsAdvertisedFreshness(
     reachesUpstream: Bool
   ) {
     let model = StatusModel(reachesUpstream: reachesUpstream)
@@ -11,7 +12,8 @@ struct StatusModelTests {
     #expect(model.hasRetried && model.revisions == (reachesUpstream ? [1, 2, 3, 4] : [1, 2, 3]))
   }
 
-  @Test(arguments: StatusModel.Mutant.allCases) func theModelCheckerFindsEveryBugInjectedIntoTheReplicaStatusProtocol(
+  @Test(arguments: StatusModel.Mutant.allCases)
+  func theModelCheckerFindsAStaleReadForEveryBugInjectedIntoAReplicasSharedMemoryProtocol(
     mutant: StatusModel.Mutant
   ) {
     #expect([false, true].contains { !StatusModel(reachesUpstream: $0, mutant: mutant).violations.isEmpty })

@@ -133,7 +133,7 @@ extension Database {
     #expect(!first.hasTurn)
   }
 
-  @Test func aSyncFailsWhileAFailedWritersVisibleUpdatesCannotBeMadeDurable() throws {
+  @Test func syncFailsWhenAnotherWriterHitAnFdatasyncErrorWithCommitsStillUnsynced() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     first.turns?.background.stop()

@@ -11,12 +11,12 @@ import Testing
     return log
   }
 
-  @Test func aLogTailWithoutAuthChangesNeedsNoAuthRecovery() {
+  @Test func aRestartedMemberTrustsItsAuthStateAtOnceIfNoUnappliedLogEntryChangesAuth() {
     #expect(AuthRecovery(log([.put, .authenticate]), handed: 10, discarded: nil, hasState: true) == nil)
     #expect(AuthRecovery(log([.authEnable, .put]), handed: 11, discarded: nil, hasState: true) == nil)
   }
 
-  @Test func authRecoveryEndsWhenTheLastAuthChangeIsAppliedOrOverwritten() throws {
+  @Test func aRestartedMemberTrustsItsAuthStateOnlyOnceItsLastLoggedAuthChangeIsAppliedOrOverwritten() throws {
     let tail = log([.authEnable, .put, .roleRevokePermission, .put])
     let recovery = try #require(AuthRecovery(tail, handed: 10, discarded: nil, hasState: true))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 12)))
@@ -24,14 +24,14 @@ import Testing
     #expect(recovery.isComplete(applied: EntryID(term: 3, index: 11)))
   }
 
-  @Test func authRecoveryAfterLosingALogOfUnknownLengthEndsOnlyInALaterTerm() throws {
+  @Test func aMemberUnsureWhereItsLostLogEndedTrustsItsAuthStateOnlyAfterApplyingALaterTermsEntry() throws {
     let end = EntryID(term: 2, index: .max)
     let recovery = try #require(AuthRecovery(log([]), handed: 10, discarded: end, hasState: true))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 1_000)))
     #expect(recovery.isComplete(applied: EntryID(term: 3, index: 12)))
   }
 
-  @Test func aNewMembersAuthRecoveryEndsOnceItAppliesTheFirstCommitIndexReceived() throws {
+  @Test func aNewMemberTrustsItsAuthStateOnlyAfterApplyingUpToTheFirstCommitIndexItReceives() throws {
     var recovery = try #require(AuthRecovery(EntryLog(), handed: 0, discarded: nil, hasState: false))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 50)))
     recovery.leaderHasCommitted(50)

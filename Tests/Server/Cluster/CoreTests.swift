@@ -7,7 +7,7 @@ import Testing
 @testable import NeedletailMember
 
 @Suite struct CoreTests {
-  @Test func onlyMembersWithAKnownAuthStateServeUsers() {
+  @Test func aMemberStillCatchingUpServesOnlyStatusRequestsAndThoseThatNeedNoAuthentication() {
     let served = MemberState.allCases.map { state in RequestClass.allCases.filter { state.admission(of: $0) == .serve }
     }
     let expected: [MemberState: [RequestClass]] = [
@@ -50,7 +50,7 @@ import Testing
   }
 
   /// A ping that does not fit closes the connection, and the proposals before it are lost.
-  @Test func aPingFitsInASendQueueThatIsFullOfProposals() throws {
+  @Test func aPeerConnectionsSendQueueFullOfRaftProposalsStillHasRoomForAKeepalivePing() throws {
     let proposal = PeerMessage.raft(Message(.propose))
     let full = try #require(stride(from: 0, to: 1 << 30, by: 1 << 20).first { !proposal.fits(behind: $0) })
     #expect(PeerMessage.ping(1).fits(behind: full + PeerFrame.bodyMax))
@@ -81,7 +81,7 @@ import Testing
       received_ns: 0, deadline_ns: 100)
   }
 
-  @Test func smallLeaseRequestsAreForwardedOnThePeerControlChannel() {
+  @Test func leaseKeepAliveAndTimeToLiveWithoutKeysAreForwardedApartFromBulkPeerTraffic() {
     #expect(request(.leaseKeepAlive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7, keys: true)).channel == .data)

@@ -6,14 +6,14 @@ import Testing
 struct DiskPolicyTests {
   private let window_ns: UInt64 = 50_000_000
 
-  @Test func theDiskReadPolicyIsReevaluatedOneIntervalAfterItsLastUpdate() {
+  @Test func aReactorsDiskReadRateIsDueForSamplingOneIntervalAfterTheLastSample() {
     var policy = DiskPolicy()
     policy.update(now_ns: 3 * window_ns, pages: 0, connections: 1)
     #expect(!policy.isDue(4 * window_ns - 1))
     #expect(policy.isDue(4 * window_ns))
   }
 
-  @Test func uncachedGetsLeaveTheReactorOnlyIfTheyWouldBlockOtherConnections() {
+  @Test func getsThatMissThePageCacheMoveOffTheReactorOnlyIfItServesOtherConnections() {
     var policy = DiskPolicy()
     #expect(policy.mode == .cached)
     policy.update(now_ns: window_ns, pages: 10, connections: 1)
@@ -22,7 +22,7 @@ struct DiskPolicyTests {
     #expect(policy.mode == .waits)
   }
 
-  @Test func theDiskReadModeDependsOnlyOnPagesReadInTheLastInterval() {
+  @Test func getsReturnToTheReactorAfterOneSamplingIntervalWithFewDiskPageReads() {
     var policy = DiskPolicy()
     policy.update(now_ns: window_ns, pages: 1_000, connections: 2)
     #expect(policy.mode == .waits)
@@ -31,7 +31,7 @@ struct DiskPolicyTests {
   }
 
   /// An idle reactor updates late, and must not take the pages of that long time for a burst.
-  @Test func theDiskReadModeDependsOnTheRateOfPageReadsNotTheirCount() {
+  @Test func getsMoveOffTheReactorBasedOnTheRateOfDiskPageReadsNotTheirCount() {
     var policy = DiskPolicy()
     policy.update(now_ns: 10 * window_ns, pages: 99, connections: 2)
     #expect(policy.mode == .cached)

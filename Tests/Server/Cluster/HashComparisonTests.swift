@@ -36,7 +36,7 @@ import Testing
     #expect(found.accused.isEmpty && found.different.isEmpty && found.checkedCount == 1)
   }
 
-  @Test func aMemberAheadOfTheLeadersRevisionOrCompactionIsDetected() {
+  @Test func theCorruptionCheckFlagsAMemberWhoseRevisionOrCompactRevisionExceedsTheLeaders() {
     let found = comparison(7, [hash(7, now: 20), hash(7, compacted: 9)])
     #expect(found.ahead(of: hash(7, compacted: 9, now: 20)).isEmpty)
     #expect(found.ahead(of: hash(7, compacted: 9, now: 19)) == [2])

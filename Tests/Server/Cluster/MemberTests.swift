@@ -23,7 +23,7 @@ import Testing
     #expect(three.identity.clusterID == 0xef37_ad9d_c622_a7c4)
   }
 
-  @Test func theInitialClusterIsParsedAndValidated() throws {
+  @Test func theInitialClusterFlagNeedsUniqueWellFormedURLsAndTheLocalMembersNameAndPeerURLs() throws {
     let initialMembers = try ClusterPlan.initialMembers(["a=http://h:1", "b=http://h:2", "a=http://i:1"])
     #expect(initialMembers.map(\.name) == ["a", "b"] && initialMembers[0].peerURLs == ["http://h:1", "http://i:1"])
     for wrong in [["a"], ["a=h:1"], ["a=http://h"], ["a=http://h:1", "b=http://h:1"]] {

@@ -93,7 +93,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
         "remote error: tls: unknown certificate authority"
       ),
     ] as [(String?, String, String?, String?)])
-  func bothPeersRejectAnInvalidCertificate(
+  func aPeerTLSConnectionIsRejectedIfEitherTheDialerOrTheListenerHasAnInvalidCertificate(
     _ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRejected: String?
   ) throws {
     let found = try meet(try security(dialler), try security(listener))

@@ -17,7 +17,7 @@ import Testing
     reads.grant(applied: applied) ? reads.granted.ticket : nil
   }
 
-  @Test func aBatchOfReadsIsReleasedOnlyOnceItsReadIndexIsApplied() throws {
+  @Test func linearizableReadsMayProceedOnlyOnceTheAppliedIndexReachesTheirConfirmedReadIndex() throws {
     var reads = ReadIndex(incarnation: 1, ConsensusOptions())
     let (first, second) = (try begin(&reads, ticket: 1), try begin(&reads, ticket: 2))
     reads.confirm(ReadState(index: 10, context: first))
@@ -41,7 +41,7 @@ import Testing
     #expect(granted(&reads, applied: 100) == 3)
   }
 
-  @Test func readsArrivingAfterAReadIndexBatchClosesJoinTheNextBatch() {
+  @Test func readsShareAReadIndexRequestUntilItIsIssuedAndLaterReadsWaitForTheNext() {
     let gate = ReadGate()
     let (first, same) = (gate.join(0), gate.join(3))
     #expect(!gate.isWanted)

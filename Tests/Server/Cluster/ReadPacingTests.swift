@@ -23,7 +23,7 @@ struct ReadPacingTests {
     }
   }
 
-  @Test func aReadAfterALargeBatchWaitsToShareTheNextReadIndex() {
+  @Test func afterAReadIndexRequestForManyReadsTheNextIsDeferredWhileNewReadsKeepArriving() {
     var pacing = crowded()
     pacing.served(through: 1)
     #expect(pacing.endBatch(now_ns: 2) == nil)
