@@ -14,7 +14,7 @@ BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
 # These Swift tests take up to a minute each, so `make test` leaves them to `make test-full`.
-LONG_TESTS = /aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|staleReadsAreDetectedAndTheFailingRunIsShrunk|eachCallIsAllowedOnlyForAuthorizedUsers|BruteForceTests
+LONG_TESTS = /aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults|eachCallIsAllowedOnlyForAuthorizedUsers|BruteForceTests
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|History|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
 QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds|ServerTests\.($(QUICK_SERVER))Tests

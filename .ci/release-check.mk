@@ -26,7 +26,7 @@ LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|OverlapTests/(checkpointsRun|syncIsNotBlocked)|TurnTests|DeferredExportTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|DeferredExportTests
 SIM      = $(TESTED)/needletail-sim
 # These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
@@ -53,13 +53,13 @@ sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 # a process's time limit, and its fifty seeds run the same code.
 sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
-	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/staleReadsAreDetected'
+	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 
 sanitize-thread: deps-basic .build-toolchain ## Run the concurrent Swift tests under the thread sanitizer
 	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread
 	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
-	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter 'readersBesideAWriter|besideAWriter'
+	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter '/readersBesideAWriter|/aBackupTakenDuringConcurrentWrites|/aScrubDuringConcurrentWrites'
 
 fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kept in .build-fuzz (FUZZED="names": only those targets)
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld

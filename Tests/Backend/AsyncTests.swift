@@ -58,7 +58,7 @@ struct AsyncTests {
     #expect(try entriesAfterPowerCut(store) == 21)
   }
 
-  @Test func syncDoesNotWaitForARunningUpdate() async throws {
+  @Test func syncAsyncMakesEarlierCommitsDurableWithoutWaitingForARunningUpdate() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     try await database.updateAsync { try $0.put("k", "v", in: $0.tree("t")) }
@@ -91,7 +91,7 @@ struct AsyncTests {
     #expect(try entries(database) == 1)
   }
 
-  @Test func asyncCallsReportAThrowingClosureADiskErrorAndAClosedDatabase() async throws {
+  @Test func asyncDatabaseCallsThrowOnAClosureErrorADiskErrorOrAClosedDatabase() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
     await #expect(throws: Abandoned.self) {

@@ -46,7 +46,7 @@ struct ClosingTests {
   // MARK: Readers concurrent with a writer
 
   /// An update blocks no reader. On the update's own thread, a wait would be a deadlock.
-  @Test func aReadInsideAnUpdateSeesTheLastCommit() throws {
+  @Test func aReadInsideAnUpdateSeesTheLastCommitButNotTheUpdatesOwnChanges() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     try put(database, "a")
@@ -148,7 +148,7 @@ struct ClosingTests {
 
   /// A forked child has the parent's file and a copy of its state. It must not write, and must not read, because the
   /// parent's writer does not know its pins. The child's exit leaves the file unchanged.
-  @Test func aForkedChildCannotUseTheDatabase() throws {
+  @Test func aDatabaseHandleInheritedThroughForkRejectsReadsWritesAndSyncs() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)

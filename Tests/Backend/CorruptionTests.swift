@@ -24,7 +24,7 @@ struct CorruptionTests {
   }
 
   /// Corruption with a matching checksum must not crash the process either.
-  @Test(arguments: seeds(6)) func corruptionWithAValidChecksumNeverTraps(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func corruptPagesWithValidChecksumsNeverCrashTheProcess(seed: UInt64) throws {
     try damage(seed: seed, seals: true)
   }
 
@@ -40,8 +40,9 @@ struct CorruptionTests {
         victim.edit(id, seals: seals) { page in
           switch choice {
           case 0:  // a flipped bit
+            let offset = random.below(pageSize)
             page.storeBytes(
-              of: victim.page(id).byte(0) ^ 1, toByteOffset: random.below(pageSize), as: UInt8.self)
+              of: victim.page(id).byte(offset) ^ (1 << (offset % 8)), toByteOffset: offset, as: UInt8.self)
           case 1:  // header fields
             page.setU16(16 + 2 * random.below(8), random.below(65536))
           case 2:  // a stretch of garbage
@@ -69,7 +70,7 @@ struct CorruptionTests {
   }
 
   /// The checksum covers every byte of a page, so the checker or the open detects one flipped bit anywhere.
-  @Test func theCheckerDetectsABitFlipInAnyByteOfATreePage() throws {
+  @Test func theIntegrityCheckDetectsABitFlipInAnyByteOfALeafOrBranchPage() throws {
     let patient = try Patient(pageSize: 512)
     var random = SeededGenerator(3)
     for (kind, pages) in Self.kinds(patient) where kind != "meta" {
@@ -92,7 +93,9 @@ struct CorruptionTests {
 
   /// An edit of a corrupt page must fail, because a copy would get a valid checksum. If reads verify checksums, the
   /// read detects the corruption first.
-  @Test(arguments: [true, false]) func editsOfACorruptLeafFail(verifiesReads: Bool) throws {
+  @Test(arguments: [true, false]) func aPutOrDeleteInALeafPageWithABadChecksumThrowsACorruptionError(
+    verifiesReads: Bool
+  ) throws {
     let patient = try Patient(pageSize: 512)
     var rejections = 0
     for id in patient.find(.leaf) {
@@ -150,7 +153,7 @@ struct CorruptionTests {
 
   /// A key outside the tree's prefix changes both spines. Corruption on the second must be detected before the first
   /// changes.
-  @Test func aPutOutsideTheTreesCommonKeyPrefixThatHitsACorruptLeafFailsWithoutEffect() throws {
+  @Test func aPutThatShortensTheTreesKeyPrefixFailsWithoutEffectIfALeafIsCorrupt() throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "spine", options: options(pageSize: 512))
     let tree = try database.write { try $0.openTree("t") }
@@ -170,7 +173,7 @@ struct CorruptionTests {
     #expect(try database.check().problems.map { $0.reason } == [.checksum])
   }
 
-  @Test func openRejectsTruncatedAndForeignFiles() throws {
+  @Test func openingADatabaseRejectsTruncatedFilesAndFilesThatAreNotDatabases() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
@@ -199,7 +202,7 @@ struct CorruptionTests {
 
   /// The newest checkpoint's meta page is corrupted later. Pages of the previous checkpoint may have been reused by
   /// then.
-  @Test(arguments: seeds(8)) func aCorruptNewestMetaPageGivesAnIntactCheckpointOrAnError(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func openWithACorruptNewestMetaPageRecoversAnIntactCheckpointOrFails(seed: UInt64) throws {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "rot", options: options(pageSize: 512))
     let workload = Workload(seed: seed, store: store, database: database, state: ModelState())
@@ -214,14 +217,10 @@ struct CorruptionTests {
     let metas = [0, 4096].map { try? Meta(decoding: store.base + $0, fileSize: store.size) }
     let newest = (metas[0]?.checkpoint ?? 0) > (metas[1]?.checkpoint ?? 0) ? 0 : 4096
     store.damage([0xFF, 0xFF], at: newest + 100)
-    do {
-      let again = try Database(store: store, path: "rot", options: options(pageSize: 512))
-      try again.expectSound()
-      let number = try again.withSnapshot { $0.word(0) }
-      let state = try #require(states.first { $0.number == number })
-      try again.compare(state)
-    } catch is DatabaseError {
-      // The open failed because the older checkpoint is no longer intact.
-    }
+    // The open fails if the older checkpoint is no longer intact.
+    guard let again = try? Database(store: store, path: "rot", options: options(pageSize: 512)) else { return }
+    try again.expectSound()
+    let number = try again.withSnapshot { $0.word(0) }
+    try again.compare(try #require(states.first { $0.number == number }))
   }
 }

@@ -89,7 +89,9 @@ final class CrashExplorer {
 }
 
 struct CrashTests {
-  @Test(arguments: seeds(12)) func aCrashAtAnyOperationRecoversACheckpoint(seed: UInt64) throws {
+  @Test(arguments: seeds(12)) func afterACrashAtAnyDiskOperationTheDatabaseReopensAtAnIntactCheckpoint(seed: UInt64)
+    throws
+  {
     try explore(seed: seed, steps: 14, pageSize: seed % 5 == 0 ? 1024 : 512, largeValues: false)
   }
 
@@ -99,20 +101,20 @@ struct CrashTests {
   }
 
   /// Batches spill to the file in parts, and a crash interrupts each write.
-  @Test(arguments: seeds(4)) func aCrashWhileATransactionWritesDirtyPagesBeforeItsCommitRecoversACheckpoint(
+  @Test(arguments: seeds(4)) func aCrashWhileEvictingUncommittedPagesRecoversToAnIntactCheckpoint(
     seed: UInt64
   ) throws {
     try explore(seed: seed &+ 2000, steps: 7, pageSize: 512, largeValues: seed % 4 == 0, spills: true)
   }
 
   /// Checkpoints that sync in steps, with batches between the steps.
-  @Test(arguments: seeds(4)) func aCrashDuringASpreadCheckpointRecoversThatCheckpointOrThePreviousOneIntact(
+  @Test(arguments: seeds(4)) func aCrashDuringAnIncrementalCheckpointRecoversToItOrToThePreviousOne(
     seed: UInt64
   ) throws {
     try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
   }
 
-  @Test(arguments: seeds(4)) func aCrashWhileCheckpointsOverlapWriteTransactionsRecoversAnIntactCheckpoint(seed: UInt64)
+  @Test(arguments: seeds(4)) func aCrashDuringACheckpointConcurrentWithWritesRecoversToAnIntactCheckpoint(seed: UInt64)
     throws
   {
     try explore(
@@ -121,7 +123,9 @@ struct CrashTests {
   }
 
   /// A copy-on-write disk is full at random times. An operation that finds no free space has no effect.
-  @Test(arguments: seeds(8)) func anIntermittentlyFullDiskKeepsTheDatabaseCrashSafe(seed: UInt64) throws {
+  @Test(arguments: seeds(8)) func theDatabaseRecoversFromACrashAtAnyPointWhileTheDiskIsIntermittentlyFull(seed: UInt64)
+    throws
+  {
     let explorer = CrashExplorer(seed: seed, pageSize: 512)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "full", options: options(pageSize: 512, spills: seed % 2 == 0))

@@ -128,7 +128,7 @@ struct EmbeddingTests {
     #expect(found == [true, false])
   }
 
-  @Test func aSecondOpenAnEmptyKeyOrNameAndUseAfterCloseThrowDistinctErrors() throws {
+  @Test func openingTwiceEmptyKeysEmptyTreeNamesAndUseAfterCloseEachThrowTheirOwnError() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     #expect(throws: DatabaseError.inUse(path: directory.file("db"))) { try Database.open(directory.file("db")) }

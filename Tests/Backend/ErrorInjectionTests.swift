@@ -7,12 +7,12 @@ import Testing
 @testable import NeedletailSimulator
 
 struct ErrorInjectionTests {
-  @Test(arguments: seeds(3)) func aFaultAtAnyOperationLeavesARecoverableDatabase(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aDiskFaultAtAnyIOOperationLeavesTheDatabaseRecoverable(seed: UInt64) throws {
     try everyOperation(seed, spills: false)
   }
 
   /// Batches spill to the file in parts. A fault in one part fails the batch.
-  @Test(arguments: seeds(1)) func anIOErrorWhileTransactionsWriteDirtyPagesBeforeCommitLeavesTheFileRecoverable(
+  @Test(arguments: seeds(1)) func anIOErrorWhileEvictingUncommittedPagesLeavesTheDatabaseRecoverable(
     seed: UInt64
   ) throws {
     try everyOperation(seed &* 2 &+ 1, spills: true)

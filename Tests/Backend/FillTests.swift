@@ -74,7 +74,7 @@ struct FillTests {
     }
   }
 
-  @Test func appendRejectsUnsortedKeys() throws {
+  @Test func appendingToATreeRejectsAKeyThatIsNotGreaterThanItsLastKey() throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory, pageSize: 512)
     defer { database.close() }

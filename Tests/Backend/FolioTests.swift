@@ -36,7 +36,7 @@ struct FolioTests {
     folios.add(offset: 3 * folio + UInt64(blocks.lowerBound * 4096), count: blocks.count * 4096) { _ in isDirty }
   }
 
-  @Test func writesToAFolioSwitchFromPwriteToMmapWhileAtLeastHalfOfItsBlocksAreDirty() {
+  @Test func aFolioIsWrittenThroughMmapOnlyWhileAtLeastHalfOfItsBlocksAreDirty() {
     var folios = DirtyFolios(canConfirm: true)
     // The same blocks again make nothing dirty.
     for _ in 0..<4 { write(0..<255, &folios) }
@@ -53,7 +53,7 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func aFolioSwitchesToMmapWritesAfter512PwritesToTheSame4KiBUntilItIsWrittenBack() {
+  @Test func aFolioUsesMmapWritesAfter512PwritesToOneBlockAndRevertsToPwriteAfterWriteback() {
     var folios = DirtyFolios(canConfirm: true)
     for _ in 0..<512 {
       write(0..<1, &folios)
@@ -65,7 +65,7 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
-  @Test func aThousandPwritesSpreadOverAFifthOfAFolioDoNotSwitchItToMmapWrites() {
+  @Test func aFolioThatIsOnlyAFifthDirtyDoesNotSwitchToMmapWritesAfterAThousandPwrites() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<100, &folios)
     for _ in 0..<1_000 { folios.noteCall(3) }
@@ -83,7 +83,8 @@ struct FolioTests {
   }
 
   /// A store would make the disk write 2 MiB for each page.
-  @Test(.needsExt4, .needsCachestat) func aFolioCleanedByFdatasyncOnAnotherDescriptorIsNotRedirtiedThroughMmap() throws
+  @Test(.needsExt4, .needsCachestat) func smallWritesAvoidMmapAfterAnotherDescriptorsFdatasyncHasCleanedTheirFolio()
+    throws
   {
     try withStore { store in
       try store.grow(to: 4 * folio)
@@ -151,7 +152,7 @@ struct FolioTests {
     }
   }
 
-  @Test(.needsExt4) func writesThatDirtyOnlyAnEighthOfEachFolioDoNotGoThroughMmap() throws {
+  @Test(.needsExt4) func sparseWritesToPageCacheFoliosDoNotGoThroughMmap() throws {
     try withStore { store in
       try store.grow(to: 64 << 20)
       let page = [UInt8](repeating: 7, count: pageSize)

@@ -136,7 +136,7 @@ struct ForeignPagesTests {
   }
 
   /// Two references to one page. Freeing it twice would later give it to two owners.
-  @Test func editsFailOnAPageThatIsReferencedTwice() throws {
+  @Test func putsAndRangeDeletesFailOnACorruptTreeThatReferencesOnePageTwice() throws {
     let patient = try Patient(pageSize: 512)
     let victim = patient.copy()
     let branch = try #require(patient.find(.branch, level: 1).first { BranchPage(patient.page($0)).count > 2 })

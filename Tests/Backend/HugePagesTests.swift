@@ -31,7 +31,7 @@ struct HugePagesTests {
     ("6.16-rc1", true, true), ("7.0.0", true, true), ("10.1.0", true, true), ("unknown", false, false),
     ("", false, false),
   ])
-  func autoModeRequestsHugePagesOnlyOnTmpfsAndOnXFSOverlayfsOrExt4WithARecentKernel(
+  func hugePageAutoModeNeedsTmpfsOrARecentKernelWithXFSOverlayfsOrExt4(
     release: String, onXFS: Bool, onExt4: Bool
   ) {
     #expect(requests(.xfs, release) == onXFS)
@@ -45,13 +45,13 @@ struct HugePagesTests {
     #expect(!HugePages(.auto, on: .xfs, kernel: KernelVersion(7, 0), pageSize: 65536).areRequested)
   }
 
-  @Test func theHugePageSettingOverridesKernelDetection() {
+  @Test func hugePageModesAlwaysAndNeverApplyWhateverTheKernelVersion() {
     #expect(requests(.xfs, "6.1.0", .always))
     #expect(!requests(.xfs, "7.0.0", .never))
   }
 
   @Test(arguments: HugePages.Setting.allCases)
-  func aReadOnlyOpenMadvisesItsMappingWithTheWritersHugePageSettingInsteadOfItsOwn(setting: HugePages.Setting) throws {
+  func aReaderAppliesTheWritersHugePageSettingToItsMappingInsteadOfItsOwn(setting: HugePages.Setting) throws {
     let fixture = try SharedFixture()
     HugePages.processSetting = setting
     let opened = Result { try fixture.writer() }

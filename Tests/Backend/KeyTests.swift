@@ -40,7 +40,7 @@ struct KeyTests {
   }
 
   @Test(arguments: [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536])
-  func edgeCaseKeysAreStoredFoundAndDeletedAtEveryPageSize(pageSize: Int) throws {
+  func keysOfExtremeLengthsOrWithSharedPrefixesAreStoredAndDeletedAtEveryPageSize(pageSize: Int) throws {
     var random = SeededGenerator(UInt64(pageSize))
     let store = SimulatedPageStore(capacity: 32 << 20)
     store.poisonsReleased = true

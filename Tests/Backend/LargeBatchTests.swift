@@ -1,5 +1,5 @@
-// Batches that change more than their memory budget. `CrashTests.aCrashWhileATransactionWritesDirtyPagesBeforeItsCommitRecoversACheckpoint` and
-// `ErrorInjectionTests.anIOErrorWhileTransactionsWriteDirtyPagesBeforeCommitLeavesTheFileRecoverable` cover crashes and errors.
+// Batches that change more than their memory budget. `CrashTests.aCrashWhileEvictingUncommittedPagesRecoversToAnIntactCheckpoint` and
+// `ErrorInjectionTests.anIOErrorWhileEvictingUncommittedPagesLeavesTheDatabaseRecoverable` cover crashes and errors.
 
 import Testing
 
@@ -33,7 +33,7 @@ struct LargeBatchTests {
   }
 
   /// A page that is stored after the pages of a spill in flight is still verified on its first read.
-  @Test func aTransactionThatWroteDirtyPagesBeforeCommitStillDetectsCorruptLeavesThatItReads() throws {
+  @Test func aTransactionStillDetectsCorruptLeavesAfterSpillingDirtyPagesToDisk() throws {
     let patient = try Patient(pageSize: 512, gap: 100)
     for id in patient.find(.leaf).suffix(8) {
       let victim = patient.copy()

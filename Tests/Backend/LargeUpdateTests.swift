@@ -119,7 +119,7 @@ struct LargeUpdateTests {
     try database.expectSound()
   }
 
-  @Test func aPutValueMayPointIntoTheUpdatesOwnPages() throws {
+  @Test func aPutStoresTheCorrectValueWhenItsSourceBytesLieInTheSameUpdatesPages() throws {
     let database = try open(SimulatedPageStore())
     let large = value(7, 3_000)
     try database.update { update in

@@ -49,7 +49,9 @@ struct LongKeyTests {
 
   private static func value(_ key: [UInt8]) -> [UInt8] { Array(key.suffix(9)) + [UInt8(truncatingIfNeeded: key.count)] }
 
-  @Test(arguments: [512, 4096, 65536]) func keysAroundEachLengthLimitAreStoredInOrder(pageSize: Int) throws {
+  @Test(arguments: [512, 4096, 65536]) func keysBelowAtAndAboveTheInPageKeyLengthLimitAreStoredInOrder(pageSize: Int)
+    throws
+  {
     let directory = try TemporaryDirectory()
     let database = try open(directory, pageSize: pageSize)
     let keyMax = database.geometry.keyMax
@@ -104,7 +106,7 @@ struct LongKeyTests {
 
   /// Both meta pages change, so that a binary that knows only version 1 cannot mistake an older checkpoint for the
   /// newest.
-  @Test func theFirstLongKeyRaisesTheFormatVersion() throws {
+  @Test func theFirstKeyOver1000BytesRaisesTheFileFormatVersionInBothMetaPages() throws {
     let directory = try TemporaryDirectory()
     var database = try open(directory, pageSize: 4096)
     func versions() -> [UInt32] {

@@ -18,7 +18,7 @@ struct LongValueTests {
 
   /// The values are written, replaced, recovered after a crash and removed by a shrink. The file's groups stay
   /// accounted for.
-  @Test func valuesSpanningMorePagesThanOneAllocationBitmapPageCoversSurviveReopening() throws {
+  @Test func valuesLargerThanTheRangeOfOneAllocationBitmapPageSurviveReopening() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     var database = try Database(store: store, path: "long", options: options())
     let tree = try database.write { try $0.openTree("t") }
@@ -74,7 +74,8 @@ struct LongValueTests {
   }
 
   /// The layout accounts for each page once, wherever the file ends.
-  @Test(arguments: [512, 4096, 65536]) func allocationBitmapPagesAreDistinctLieInsideTheFileAndCoverEveryDataPage(
+  @Test(arguments: [512, 4096, 65536])
+  func allocationBitmapsCoverEveryDataPageWithoutOverlappingOrPassingTheEndOfTheFile(
     pageSize: Int
   ) {
     for firstWide in [1, 3] {

@@ -59,8 +59,7 @@ struct LookupTests {
       + heads.prefix(40).flatMap { [$0, $0 &- 1, $0 &+ 1] }
   }
 
-  @Test(arguments: seeds(4)) func scalarAndSIMDSearchesOfAPagesSorted8ByteKeyHeadsReturnTheLowerBoundIndex(seed: UInt64)
-  {
+  @Test(arguments: seeds(4)) func scalarAndSIMDKeyHeadSearchesReturnTheLowerBound(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for n in Array(0...80) + [127, 128, 240, 255, 256, 257, 271, 272, 273, 600, 3000] {
       let heads = heads(n, &generator)

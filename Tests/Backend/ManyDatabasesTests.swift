@@ -82,7 +82,9 @@ import Testing
 
   /// Snapshots stay intact at their old address, and the update that grows the file keeps reading. An old mapping is
   /// removed with its last snapshot.
-  @Test(arguments: [true, false]) func snapshotsStayValidWhenGrowthMovesTheMapping(hugePages: Bool) throws {
+  @Test(arguments: [true, false]) func readSnapshotsStayValidWhenTheGrowingFileIsRemappedAtANewAddress(hugePages: Bool)
+    throws
+  {
     let directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     options.hugePages = hugePages
@@ -121,7 +123,7 @@ import Testing
   }
 
   /// An abandoned update may have moved the store: the published snapshot still names the old place.
-  @Test func readsStayValidAfterAnAbandonedUpdateMovesTheMapping() throws {
+  @Test func readsStayValidAfterARolledBackUpdateRemapsTheFileAtANewAddress() throws {
     struct Abandoned: Error {}
     let directory = try TemporaryDirectory()
     try withLittle(plenty: 0) {

@@ -136,7 +136,7 @@ struct MergeTests {
     #expect(explorer.failure == nil && explorer.images > 10)
   }
 
-  @Test func aFullDiskRejectsAnEditAndKeepsTheCursorsPlace() throws {
+  @Test func aCursorEditRejectedByAFullDiskLeavesTheCursorAtItsPosition() throws {
     let walks = try Walks(seed: 1, size: 300, dirtyPages: 12)
     for move in Walks.Move.allCases + Walks.Move.allCases {
       try walks.refill()
@@ -148,7 +148,7 @@ struct MergeTests {
     #expect(walks.rejectedEdits > 0)
   }
 
-  @Test(arguments: seeds(4)) func aDiskWriteThatFindsNoSpaceRollsBackAllCursorEditsOfItsUpdate(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aFullDiskDuringAnUpdateRollsBackAllOfItsCursorEdits(seed: UInt64) throws {
     let walks = try Walks(seed: seed, size: 200, dirtyPages: 4)
     var failures = 0
     for move in Walks.Move.allCases + Walks.Move.allCases {
@@ -223,7 +223,7 @@ struct MergeTests {
     try database.expectSound()
   }
 
-  @Test func aValueWithCorruptDataCanBeDeletedOrReplacedButNotOneWithABadOverflowPageHeader() throws {
+  @Test func deletingOrReplacingACorruptValueFailsOnlyIfItsOverflowPageHeaderIsCorrupt() throws {
     let original = try Patient(pageSize: 512)
     let keys = original.entries.filter { $0.value.count > 512 }.keys.sorted(by: lexicographic)
     // The value, and the header's checksum, number, transaction, type and page count.

@@ -43,7 +43,7 @@ struct OverlapTests {
 
   /// `outlasts`: the checkpoint begins inside the update and is written after it.
   @Test(arguments: [(Ending.commit, false), (.commit, true), (.abort, false), (.abort, true), (.kill, false)])
-  func aCheckpointBegunDuringAWriteTransactionRecoversNoUncommittedChangesAfterACrash(ending: Ending, outlasts: Bool)
+  func crashRecoveryFromACheckpointBegunMidTransactionShowsNoUncommittedChanges(ending: Ending, outlasts: Bool)
     throws
   {
     let (store, explorer) = (SimulatedPageStore(), CrashExplorer(seed: seeds(1)[0], pageSize: 512))
@@ -87,7 +87,9 @@ struct OverlapTests {
     #expect(explorer.failure == nil && store.violations.isEmpty, "seed \(seeds(1)[0])")
   }
 
-  @Test(arguments: [false, true]) func anOpenUpdateWritesNothingAfterAFailedSync(spills: Bool) throws {
+  @Test(arguments: [false, true]) func anUpdateInProgressWhenASyncFailsThrowsAndWritesNothingMoreToDisk(spills: Bool)
+    throws
+  {
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "failing", options: options(pageSize: 512, spills: true))
     var (state, operations) = (ModelState(), 0)
@@ -106,7 +108,9 @@ struct OverlapTests {
   }
 
   /// The thread sanitizer runs this too. Nothing orders the edits and the checkpoints.
-  @Test(arguments: [false, true]) func checkpointsRunConcurrentlyWithEdits(takesTurns: Bool) throws {
+  @Test(arguments: [false, true]) func checkpointsTakenDuringAnOpenUpdateNeitherLoseCommitsNorPersistAbortedEdits(
+    takesTurns: Bool
+  ) throws {
     let fixture = try SharedFixture()
     let database = try fixture.open { ($0.takesTurns, $0.savesAtClose, $0.batchBytes) = (takesTurns, false, 1024) }
     let isDone = Atomic(false)
@@ -142,7 +146,7 @@ struct OverlapTests {
     try reopened.expectSound()
   }
 
-  @Test(arguments: [false, true]) func syncIsNotBlockedByCloseAndShrinkCallsThatAreWaitingForAWriteTransaction(
+  @Test(arguments: [false, true]) func syncDoesNotBlockWhileCloseAndShrinkWaitForAnOpenWriteTransaction(
     takesTurns: Bool
   ) throws {
     let fixture = try SharedFixture()

@@ -37,7 +37,7 @@ struct PacedCheckpointTests {
   }
 
   /// The file grows by several groups, whose bitmap pages and last bytes no batch writes.
-  @Test func aCheckpointSpreadOverManySyncsOfFileRangesSurvivesPowerLossWhileTheFileGrows() throws {
+  @Test func anIncrementallySyncedCheckpointOfAGrowingFileSurvivesPowerLoss() throws {
     defer { database.close() }
     for number in 1...4 {
       try write(UInt64(number), keys: 200 * number..<200 * number + 200)
@@ -49,7 +49,7 @@ struct PacedCheckpointTests {
     #expect(store.violations.isEmpty)
   }
 
-  @Test func aCommitMadeDuringASpreadCheckpointIsSyncedOnlyByTheNextCheckpoint() throws {
+  @Test func aCommitMadeWhileACheckpointIsSyncingBecomesDurableOnlyWithTheNextCheckpoint() throws {
     defer { database.close() }
     try write(1, keys: 0..<50)
     let work = try #require(try database.begin())
@@ -62,7 +62,7 @@ struct PacedCheckpointTests {
   }
 
   /// The spill reaches beyond the end of the file that the first checkpoint records.
-  @Test func aTransactionPartlyWrittenBeforeACheckpointIsMadeDurableByTheOneAfterItsCommit() throws {
+  @Test func aTransactionThatSpansACheckpointBecomesDurableOnlyAtTheNextCheckpoint() throws {
     defer { database.close() }
     try write(1, keys: 0..<50)
     try database.write { batch in
@@ -80,7 +80,7 @@ struct PacedCheckpointTests {
     #expect(try survivor() == 2)
   }
 
-  @Test func aSpreadCheckpointSwitchedToImmediateSyncsAllRemainingPagesAtOnce() throws {
+  @Test func anIncrementalCheckpointToldToStopPacingSyncsAllRemainingPagesAtOnce() throws {
     defer { database.close() }
     database.paceCheckpoints { _ in false }
     try write(1, keys: 0..<50)
@@ -89,7 +89,7 @@ struct PacedCheckpointTests {
     #expect(try survivor() == 1)
   }
 
-  @Test func aSpreadCheckpointMergesNearbyFileRangesWithFewDirtyPagesIntoOneSyncCall() {
+  @Test func aCheckpointMergesNearbyFileRangesWithFewDirtyPagesIntoOneSyncCall() {
     var regions = UnsyncedRegions(regionBytes: 1024)
     [UInt8](repeating: 0, count: 2048).withUnsafeBytes { bytes in
       let sparse = [0, 1, 15, 16].map { PageRun(offset: $0 * 1024, bytes: .init(rebasing: bytes[..<64])) }
@@ -103,7 +103,7 @@ struct PacedCheckpointTests {
   }
 
   /// The kernel reports a writeback error once and leaves the pages clean, so only the step that sees it can react.
-  @Test func aWritebackErrorInOneOfASpreadCheckpointsSyncsFailsItAndRejectsLaterWrites() throws {
+  @Test func aWritebackErrorInAnIncrementalCheckpointFailsItAndAllLaterWrites() throws {
     defer { database.close() }
     try write(1, keys: 0..<50)
     try database.checkpoint()

@@ -60,7 +60,7 @@ struct PooledReadTests {
     #expect(count.withLock { $0 } == 1)
   }
 
-  @Test func pooledReadersKeepNeitherTheDatabaseNorItsFileOpen() throws {
+  @Test func theReaderPoolDoesNotKeepTheFileOpenAfterTheDatabaseIsClosedOrReleased() throws {
     try open().read { _ in }
     let database = try open()
     let count = try database.read { transaction in

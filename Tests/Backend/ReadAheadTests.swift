@@ -42,7 +42,7 @@ import Testing
     }
   }
 
-  @Test func getsDoNotSpeculativelyFollowCachedTreePathsInAFileLargerThanMemory() throws {
+  @Test func getsDoNotGuessTheirTreePathFromHintsWhenTheFileIsTooLargeForMemory() throws {
     let database = try Patient(pageSize: 512).open()
     func guesses() throws -> Bool { try database.withSnapshot { $0.tree(TreeID(0)).pages(gets: 1).guesses } }
     #expect(try guesses())

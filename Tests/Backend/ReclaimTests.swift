@@ -10,7 +10,9 @@ import Testing
 @testable import NeedletailSimulator
 
 struct ReclaimTests {
-  @Test(arguments: seeds(30)) func pagesOfPinnedSnapshotsAreNeverReleased(seed: UInt64) throws {
+  @Test(arguments: seeds(30)) func pinnedSnapshotsKeepTheirContentsWhileWritesAndCheckpointsFreePages(seed: UInt64)
+    throws
+  {
     let store = SimulatedPageStore()
     store.poisonsReleased = true
     let database = try Database(
@@ -72,7 +74,7 @@ struct ReclaimTests {
     #expect(failure == nil, "seed \(seed)")
   }
 
-  @Test func theReclaimerFreesExactlyTheUnpinnedPages() {
+  @Test func theReclaimerReleasesAFreedPageExactlyWhenNoPinnedSnapshotContainsIt() {
     var random = SeededGenerator(11)
     for _ in 0..<300 {
       var reclaimer = Reclaimer()
@@ -109,7 +111,7 @@ struct ReclaimTests {
     }
   }
 
-  @Test func endingASnapshotFreesThePagesOnlyItHeld() throws {
+  @Test func endingAReadSnapshotFreesThePagesThatOnlyItPinned() throws {
     let database = try Database(store: SimulatedPageStore(), path: "ends", options: options(pageSize: 512))
     let readers = try (0..<12).map { _ in try database.makeReader() }
     var snapshots: Set<SnapshotPointer> = []
@@ -123,7 +125,7 @@ struct ReclaimTests {
     #expect(database.statistics.pendingBytes == 0)
   }
 
-  @Test func thePageBitmapFindsTheSameNextSetBitAndRunLengthAsAReferenceSetAfterRandomEdits() {
+  @Test func pageBitmapSearchesForSetBitsAndRunsMatchAReferenceSetAfterRandomEdits() {
     var random = SeededGenerator(12)
     for size in [1, 63, 64, 65, 4095, 4096, 4097, 300_000] {
       var bitmap = Bitmap(count: size / 2)

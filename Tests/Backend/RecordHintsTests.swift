@@ -38,7 +38,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aWrongCachedKeyLocationDoesNotMarkUnrelatedPagesAsChecksumVerified() throws {
+  @Test func aWrongLookupHintDoesNotMarkUnrelatedPagesAsChecksumVerified() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db")).close()
     var random = SeededGenerator(1)
@@ -57,7 +57,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func twoTreesWithTheSameKeysRarelyEvictEachOthersCachedKeyLocations() throws {
+  @Test func twoTreesWithTheSameKeysRarelyEvictEachOthersLookupHints() throws {
     let directory = try TemporaryDirectory()
     try load(directory.file("db"), trees: 2).withSnapshot { (snapshot) throws in
       let views = [snapshot.tree(TreeID(0)), snapshot.tree(TreeID(1))]
@@ -69,7 +69,7 @@ struct RecordHintsTests {
     }
   }
 
-  @Test func aTreesKeyLocationCacheIsAllocatedOrEnlargedOnlyAfterManyGets() throws {
+  @Test func aTreesLookupHintTableIsAllocatedOrEnlargedOnlyAfterManyGets() throws {
     let hints = try #require(RecordHints())
     defer { hints.free() }
     #expect(hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000).count == 0)

@@ -18,7 +18,7 @@ struct RegionTests {
 
   private func regions(_ pages: [PageID]?) -> Set<Int> { Set((pages ?? []).map { Int($0) / Self.region }) }
 
-  @Test func pageAllocationUsesUpThe2MiBFileRangeWithTheMostFreePagesFirst() throws {
+  @Test func pageAllocationFirstExhaustsTheFileRegionWithTheMostFreePages() throws {
     var free = try full()
     for (region, count) in [(1, 100), (2, 300), (3, 10)] {
       for i in 0..<count { free.release(PageID(region * Self.region + i), count: 1) }
@@ -45,7 +45,7 @@ struct RegionTests {
     #expect(regions(free.allocate(50)) == [1])
   }
 
-  @Test func smallAllocationsPreferAdjacentPagesAndStayInOne2MiBFileRangeAcrossCheckpoints() throws {
+  @Test func smallAllocationsPreferAdjacentPagesAndUseUpOneFileRegionBeforeTheNext() throws {
     var free = try full()
     for (first, count) in [(512, 1), (514, 2), (520, 6)] { free.release(PageID(first), count: count) }
     #expect(free.allocate(3) == [520, 521, 522])

@@ -35,7 +35,7 @@ struct ScrubTests {
   }
 
   /// Without a free file descriptor, the scrubber throws. A later scrub works.
-  @Test func creatingAScrubberFailsWithoutFileDescriptors() throws {
+  @Test func creatingAScrubberThrowsAtTheFileDescriptorLimitAndSucceedsAfterwards() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"), options(pageSize: 4096))
     defer { database.close() }
@@ -168,7 +168,7 @@ struct ScrubTests {
   }
 
   /// A small database under steady writes has no synced region when the scrub looks.
-  @Test func aScrubStopsPostponingAFileRangeThatHasUnsyncedWritesAfterEveryCheckpoint() throws {
+  @Test func aScrubPostponesAFileRangeWithUnsyncedWritesForAtMostTwoCheckpoints() throws {
     var options = options(pageSize: 512)
     options.regionBytes = 2 << 20
     let database = try Database(store: SimulatedPageStore(), path: "busy", options: options)
@@ -198,7 +198,9 @@ struct ScrubTests {
   }
 
   /// A writer frees, reuses and rewrites pages as fast as it can, with checkpoints. The scrub raises no false alarm.
-  @Test(arguments: seeds(2)) func besideAWriterAScrubReportsOnlyRealCorruption(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func aScrubDuringConcurrentWritesRaisesNoFalseAlarmAndLaterFindsAFlippedBit(seed: UInt64)
+    throws
+  {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"), options(pageSize: seed % 2 == 0 ? 4096 : 512))
     let isOver = Atomic<Bool>(false)

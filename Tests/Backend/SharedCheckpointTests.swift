@@ -95,7 +95,7 @@ struct SharedCheckpointTests {
     for thread in threads.withLock({ $0 }) { thread.join() }
   }
 
-  @Test func updatesDuringACheckpointShareTheNextOne() throws {
+  @Test func updatesCommittedDuringACheckpointAreAllMadeDurableByOneFurtherCheckpoint() throws {
     let store = SharedStore()
     let database = try Database(store: store, path: "shared", options: options(pageSize: 512))
     let before = database.statistics.checkpoints
@@ -129,7 +129,9 @@ struct SharedCheckpointTests {
   }
 
   /// After a power cut at any operation of any thread, every update that had returned is present.
-  @Test(arguments: seeds(6)) func acknowledgedUpdatesSurviveEveryCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func concurrentDurableUpdatesThatHaveReturnedSurviveAPowerCutAtAnyIOOperation(seed: UInt64)
+    throws
+  {
     let threads = 5
     let store = SharedStore()
     let database = try Database(store: store, path: "crashing", options: options(pageSize: 512))
@@ -176,7 +178,7 @@ struct SharedCheckpointTests {
   }
 
   /// Each thread's last update that returned is there, and the next one found the database closed.
-  @Test func closingDuringDurableUpdatesKeepsAcknowledgedOnes() throws {
+  @Test func closingTheDatabaseDuringConcurrentSyncedUpdatesLosesNoAcknowledgedUpdate() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)

@@ -15,7 +15,7 @@ struct ShortcutTests {
   }
 
   @Test(arguments: KeyShape.allCases, seeds(2))
-  func appendsAndPutsAtAPreviouslyLookedUpLeafPositionMatchAReferenceDictionary(shape: KeyShape, seed: UInt64) throws {
+  func appendsAndPutsThatReuseALookupsPositionStoreTheSameDataAsADictionary(shape: KeyShape, seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory)
     defer { database.close() }
@@ -51,7 +51,7 @@ struct ShortcutTests {
     }
   }
 
-  @Test func prefetchRequestsTheLeavesOfKeysWhoseBranchPagesTheTransactionHasAlreadyModified() throws {
+  @Test func prefetchFindsTheLeavesOfKeysEvenBelowBranchPagesThatTheTransactionModified() throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory)
     defer { database.close() }

@@ -55,7 +55,7 @@ struct ShrinkTests {
   }
 
   /// Live pages in the tail can move, but a reader that pinned them there prevents the truncation.
-  @Test func aPinnedReaderPreventsTruncation() throws {
+  @Test func shrinkDoesNotTruncateTheFileWhileAReaderPinsPagesAtItsEnd() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)
     let database = try Database(store: store, path: "held", options: options(pageSize: 4096))
     let tree = try database.write { try $0.openTree("t") }
@@ -132,7 +132,7 @@ struct ShrinkTests {
   }
 
   /// A crash at every operation of a shrink and of the following writes.
-  @Test(arguments: seeds(3)) func aCrashAtAnyOperationOfAShrinkRecoversACheckpoint(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aCrashAtAnyPointWhileShrinkingTheFileRecoversToAValidCheckpoint(seed: UInt64) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 1024)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "simulated", options: options(pageSize: 1024))

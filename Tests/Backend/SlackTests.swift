@@ -87,7 +87,7 @@ struct SlackTests {
     #expect(report.outcome == .shrunk && loaded.ratio < 1.25)
   }
 
-  @Test func aSmallDurableCommitIssuesExactlyTwoSyncsWhenFreeSpacePreallocationIsEnabled() throws {
+  @Test func aSmallDurableCommitIssuesExactlyTwoSyncsWithSlackEnabled() throws {
     let loaded = try Loaded(slack: 1)
     var syncs = 0
     loaded.store.observer = { if $0 == .sync { syncs += 1 } }

@@ -33,7 +33,7 @@ struct SpillBudgetTests {
     #expect(grown(bytes: .max).limit > 1 << 40)
   }
 
-  @Test func editsWaitForDirtyPageEvictionOnlyIfThePagesBeingWrittenExceedTheMemoryBudget() {
+  @Test func aTransactionWaitsForDirtyPageEvictionOnlyWhenOverItsTotalMemoryBudget() {
     let budget = grown()
     #expect(budget.excess(treePages: budget.limit) == 6 * mebibyte && budget.excess(treePages: 100) == 0)
     #expect(budget.isExceeded(treePages: 1, valuePages: 7 * mebibyte))

@@ -230,7 +230,7 @@ struct StructureTests {
     }
   }
 
-  @Test func theCheckerDetectsEveryStructuralCorruption() throws {
+  @Test func theIntegrityCheckReportsEachKindOfBTreeDamageWithAMatchingReason() throws {
     let patient = try Patient(pageSize: 512)
     #expect(patient.find(.branch, level: 2).count > 0)
     for damage in Self.damages {
@@ -246,7 +246,9 @@ struct StructureTests {
   }
 
   /// The garbage count makes the sizes add up, so only the search for overlaps can detect the fault.
-  @Test(arguments: seeds(2)) func aLeafIsValidOnlyIfNoRecordsOverlap(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func leafPageValidationRejectsExactlyThePagesWithOverlappingOrOutOfBoundsRecords(
+    seed: UInt64
+  ) throws {
     var random = SeededGenerator(seed)
     let page = UnsafeMutableRawPointer.allocate(byteCount: 512, alignment: 8)
     defer { page.deallocate() }
@@ -269,7 +271,7 @@ struct StructureTests {
     }
   }
 
-  @Test func theCheckerDetectsABitFlipInABranchPagesSearchIndex() throws {
+  @Test func theIntegrityCheckDetectsABitFlipInABranchPagesSearchIndex() throws {
     let patient = try Patient(pageSize: 4096, count: 3000)
     let victim = patient.copy()
     let id = try Self.branch(victim, 1, separators: 16)

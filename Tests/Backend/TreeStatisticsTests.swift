@@ -50,7 +50,9 @@ struct TreeStatisticsTests {
   }
 
   /// Trees that share pages have separate statistics, and each page counts once.
-  @Test(arguments: seeds(5)) func treesThatSharePagesHaveSeparateStatistics(seed: UInt64) throws {
+  @Test(arguments: seeds(5)) func treesThatSharePagesReportTheirOwnEntryAndByteCountsAndEachPageCountsOnce(seed: UInt64)
+    throws
+  {
     var random = SeededGenerator(seed)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "figures", options: options(pageSize: 512))

@@ -113,7 +113,7 @@ struct UpdateCursorTests {
 
   /// The cursor visits entries inserted after its position, but not those before it. Replacing its entry does not move
   /// it.
-  @Test func aCursorVisitsOnlyInsertionsAheadOfIt() throws {
+  @Test func anUpdateCursorVisitsKeysInsertedAheadOfItButNotKeysInsertedBehindIt() throws {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }

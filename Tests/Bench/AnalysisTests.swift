@@ -44,7 +44,7 @@ struct ResultIdentityTests {
     #expect(try analysis(run(one), run(other)).repetitions == [5, 5])
   }
 
-  @Test(arguments: differences) func benchmarkRunsCountAsRepetitionsOfEachOtherIfOnlyOneRecordsAGivenSetting(
+  @Test(arguments: differences) func aSettingMissingFromOneBenchmarkRunDoesNotPreventPoolingItWithAnother(
     one: String, _: String
   )
     throws
@@ -52,12 +52,12 @@ struct ResultIdentityTests {
     #expect(try analysis(run(""), run(one)).repetitions == [10])
   }
 
-  @Test func aBenchmarkResultThatNamesNoFileSystemInheritsItFromTheHeaderLineOfItsRun() throws {
+  @Test func aBenchmarkResultWithoutAFileSystemFieldInheritsItFromTheHeaderOfItsRun() throws {
     let found = try analysis(run("", header: #""filesystem": "ext4""#), run(#""filesystem": "tmpfs""#))
     #expect(found.configurations == ["a (ext4)", "a (tmpfs)"])
   }
 
-  @Test func theRocksDBFileSizeInAnOldFormatResultIsIgnored() {
+  @Test func resultAnalysisIgnoresTheInflatedRocksDBFileSizeThatOlderReleasesRecorded() {
     #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0]) == nil)
     #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0, "conditions": ["thin": "1"]]) == 9)
     #expect(Metric.size.value(["engine": "lmdb", "file_bytes": 9.0]) == 9)
@@ -101,8 +101,9 @@ struct GateTests {
   }
 
   @Test(arguments: [(true, true, 0), (true, false, 2), (false, false, 0)])
-  func missingResultsFailTheRegressionCheckOnlyIfTheirRunIsUnfinished(marksEnd: Bool, finished: Bool, code: Int) throws
-  {
+  func theRegressionCheckFailsOnMissingResultsOnlyIfTheBenchmarkRunDidNotFinish(
+    marksEnd: Bool, finished: Bool, code: Int
+  ) throws {
     let (whole, part) = (
       try run("", #""test": "count""#), try run("", header: #""marks_end": \#(marksEnd)"#, finished: finished)
     )
@@ -121,7 +122,7 @@ struct GateTests {
 
 struct SignificanceTests {
   @Test(arguments: [(2.0, 4.303), (9, 2.262), (30, 2.042)])
-  func quantilesMatchTheTableOfStudentsDistribution(freedom: Double, quantile: Double) {
+  func studentsTQuantilesMatchThePublishedTable(freedom: Double, quantile: Double) {
     #expect(abs(StudentT(freedom: freedom).quantile(0.05) - quantile) < 0.001)
   }
 

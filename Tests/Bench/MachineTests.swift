@@ -24,14 +24,14 @@ struct MachineTests {
     #expect(pinning(cpus: 1, threads: 1) { _ in 0 } == nil)
   }
 
-  @Test func aKernelThreadIsRecognizedByItsFlags() {
+  @Test func cpuAccountingRecognizesAKernelThreadByTheFlagsInProcPidStat() {
     #expect(CPUTime.isKernelThread(stat: "41 (kworker/u8:2-flush-254:0) I 2 0 0 0 -1 69238880 0 0 0"))
     #expect(!CPUTime.isKernelThread(stat: "90 (sleep) Z 1 90 90 0 -1 4227084 0 0 0"))
     #expect(!CPUTime.isKernelThread(stat: "91 (a) b c) S 1 91 91 2097152 -1 4194560 0 0 0"))
     #expect(!CPUTime.isKernelThread(stat: "92 (short) S"))
   }
 
-  @Test func hugePageUsageCountsOnlyFilesInTheDataDirectoryAndAFileMappedForReadAndWriteOnce() {
+  @Test func hugePageUsageCountsOnlyDataDirectoryFilesAndDoesNotCountTheirWritableMappingsAgain() {
     let mappings = [
       ("r--s", "/my data/a/tree", 4096), ("r--s", "/my data/a/tree", 2048), ("rw-s", "/my data/a/tree", 2048),
       ("r--s", "/my data/ab/tree", 8192), ("r-xp", "/usr/bin/program", 65536),

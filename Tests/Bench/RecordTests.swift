@@ -31,7 +31,7 @@ struct DataFileTests {
     section("format=bytevalue", "61", "31", "6162", ""), section("format=print\ndatabase=one", "a", "1", "ab", ""),
   ]
 
-  @Test(arguments: spellings) func everyJSONAndDumpFormOfADatasetParsesToTheSameRecords(text: String) throws {
+  @Test(arguments: spellings) func aDatasetParsesToTheSameRecordsFromJSONLinesAndFromAnLMDBDump(text: String) throws {
     #expect(try records(text, prefix: "/p/") == ["/p/a=1", "/p/ab="])
   }
 
@@ -44,7 +44,7 @@ struct DataFileTests {
     #expect(error?.description.contains("line 3: " + cause) == true)
   }
 
-  @Test func keysFromADumpOfSeveralDatabasesArePrefixedWithTheDatabaseName() throws {
+  @Test func aDatasetFromAnLMDBDumpOfSeveralDatabasesPrefixesEachKeyWithItsDatabaseName() throws {
     let dump = section("format=print\ndatabase=x", "a", "1") + section("format=print\ndatabase=y", "a", "2")
     #expect(try records(dump) == ["x/a=1", "y/a=2"])
   }
@@ -56,7 +56,8 @@ struct DataFileTests {
 }
 
 struct GeneratedRecordTests {
-  @Test(arguments: RecordShape.allCases) func precomputedBenchmarkKeysAreDistinctAndComputedOnesExistOnlyForEvenNumbers(
+  @Test(arguments: RecordShape.allCases)
+  func benchmarkKeyTablesHaveNoDuplicatesAndGeneratedDatasetsHoldOnlyEvenNumberedKeys(
     shape: RecordShape
   )
     throws
@@ -77,7 +78,7 @@ struct GeneratedRecordTests {
     #expect((19...21).contains((0..<200).count { sizes.size(of: UInt64($0)) == 10_000 }))
   }
 
-  @Test func aValueSizeTooRareToOccurInTheDatasetCausesAWarning() throws {
+  @Test func theBenchmarkWarnsIfItsDatasetIsTooSmallToMatchTheRequestedMixOfValueSizes() throws {
     let sizes = try #require(ValueSizes(parsing: "10:9999/1MiB:1"))
     #expect(sizes.distortion(count: 1000)?.contains("10 bytes instead of 115") == true)
     #expect(sizes.distortion(count: 500_000) == nil)

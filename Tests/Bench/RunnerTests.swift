@@ -61,7 +61,7 @@ struct RunnerTests {
     #expect(rig["ops_per_s"] == [kept] && rig["tries"] == [tries])
   }
 
-  @Test func aNoisyBenchmarkMeasurementIsNotRetriedIfASecondAttemptWouldDoDifferentWork() throws {
+  @Test func aNoisyBenchmarkMeasurementIsNotRetriedIfItsTrialIsMarkedUnrepeatable() throws {
     let rig = Rig()
     var trial = rig.trial("a") { _ in 0.5 }
     (rig.runner.repeatsDisturbed, trial.isRepeatable) = (true, false)
@@ -69,7 +69,7 @@ struct RunnerTests {
     #expect(rig.attempts == 1)
   }
 
-  @Test func theTimeBudgetEndsARunOnlyAfterACompleteRepetition() throws {
+  @Test func aBenchmarkOverItsTimeBudgetFinishesTheCurrentRepetitionOfAllTrialsAndStops() throws {
     let rig = Rig()
     rig.budget = 5.5
     try rig.run(rig.trial("a"), rig.trial("b"), repetitions: 10)
@@ -85,7 +85,7 @@ struct RunnerTests {
     #expect(rig.marks == [false, false, true])
   }
 
-  @Test func aResumedRunMeasuresOnlyWhatIsMissing() throws {
+  @Test func aResumedBenchmarkRunSkipsTheMeasurementsThatAreAlreadyDone() throws {
     let (first, second) = (Rig(), Rig())
     func failsFourth(_ attempt: Int) throws -> Double? { if attempt == 4 { throw BenchError("failed") } else { nil } }
     #expect(throws: BenchError.self) {

@@ -35,7 +35,7 @@ import Testing
   @Test func theCheckerAgreesWithBruteForceOnRegisterHistories() {
     compare(RegisterSpecification.self, "registers", histories: 4000, calls: 10)
   }
-  @Test func theCheckerAgreesWithBruteForceOnKeyValueHistories() {
+  @Test func theLinearizabilityCheckerAgreesWithBruteForceOnKeyValueHistories() {
     compare(TextSpecification<FewTexts>.self, "texts", histories: 4000, calls: 8)
   }
   @Test func theCheckerAgreesWithBruteForceOnMVCCStoreHistories() {

@@ -18,7 +18,7 @@ import Testing
 
   // MARK: Jepsen
 
-  @Test func theJepsenParserSkipsBlanksNemesisAndOtherLoggers() throws {
+  @Test func theJepsenParserSkipsBlankLinesNemesisEventsAndLinesOfOtherLoggers() throws {
     let text = """
       INFO  jepsen.core - Everything looks good!
       INFO  jepsen.util - :nemesis :info :start nil
@@ -70,7 +70,7 @@ import Testing
 
   // MARK: Key-value logs
 
-  @Test func theKeyValueParserAcceptsEscapesAndAnyFieldOrder() throws {
+  @Test func theParserOfKeyValueHistoriesAcceptsValidEscapesAndAnyFieldOrder() throws {
     let text = #"""
       {:type :invoke :f :put :value "a\"\\\n\x41" :key "k" :process 0}
       {:process 0, :type :ok, :f :put, :key "k", :value "a\"\\\n\u"}
@@ -106,7 +106,7 @@ import Testing
 
   // MARK: Own histories
 
-  @Test func malformedStoreHistoriesReportLineAndReason() {
+  @Test func theCheckerRejectsAMalformedOperationHistoryWithTheLineNumberAndReason() {
     let put = "{:process 0, :time 5, :type :invoke, :f :put, :key \"k\", :value \"v\"}\n"
     let cases: [(String, Int, String)] = [
       ("{:history :other, :version 1}", 1, "version 1"),

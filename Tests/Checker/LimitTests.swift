@@ -52,7 +52,7 @@ import Testing
   }
 
   @Test(arguments: [3, 12])
-  func longValidStoreHistoriesAreFoundLinearizable(processes: Int) throws {
+  func theCheckerFindsValidHistoriesOf10000OperationsLinearizable(processes: Int) throws {
     for seed in seeds(2) {
       var random = SeededGenerator(seed)
       let count = 10_000

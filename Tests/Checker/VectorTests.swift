@@ -36,7 +36,7 @@ import Testing
   }
 
   @Test(.enabled(if: !keyValue.isEmpty, "no porcupine-kv in \(Vectors.folders)"))
-  func linearizabilityVerdictsMatchThoseOfTheKeyValueTestVectors() throws {
+  func theLinearizabilityCheckerGivesTheExpectedVerdictsOnPorcupinesKeyValueHistories() throws {
     for path in VectorTests.keyValue {
       try expect(path.hasSuffix("-ok.txt") ? "linearizable" : "not-linearizable", path)
     }

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct BoundedChannelTests {
   /// Each element fills the buffer, and some arrive between the receiver's two checks for an element.
-  @Test func aBoundedChannelCallsItsResumeCallbackOnceForEachSendThatFillsIt() async throws {
+  @Test func aBoundedChannelResumesItsSenderExactlyOnceForEachTimeItFillsUp() async throws {
     let channel = BoundedChannel<Int>(bytesMax: 2)
     let sender = Task {
       await withCheckedContinuation { (done: CheckedContinuation<Int, Never>) in

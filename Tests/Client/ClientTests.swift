@@ -66,7 +66,9 @@ import Testing
     #expect(server.connectionCount == 1)
   }
 
-  @Test(.timeLimit(.minutes(1))) func callOnAnIdleConnectionCanBeCancelled() async throws {
+  @Test(.timeLimit(.minutes(1))) func cancellingTheOnlyCallOnAConnectionEndsTheCallAndLeavesTheConnectionUsable()
+    async throws
+  {
     let server = try FakeServer()
     defer { server.stop() }
     let client = try await idleClient(of: server, timeout: .seconds(30))
@@ -108,7 +110,7 @@ import Testing
     await #expect(throws: ClientError.closed) { try await client.get("a") }
   }
 
-  @Test func closingLeavesTheOutcomeOfASentWriteUnknown() async throws {
+  @Test func closingTheClientFailsAnInFlightWriteWithOutcomeUnknown() async throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .ignore }

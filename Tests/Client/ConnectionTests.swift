@@ -53,7 +53,7 @@ private var soon: Instant { Instant.now + .seconds(20) }
     #expect(streams == [UInt32.max, finished, 4])
   }
 
-  @Test func responsesAreDeliveredInArrivalOrder() throws {
+  @Test func pipelinedResponsesAreReturnedInArrivalOrderNotRequestOrder() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { _ in .reverse(count: 100) }

@@ -20,7 +20,7 @@ private func get(_ key: String) -> RangeRequest { RangeRequest(.key(bytes(key)))
 private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key: bytes(key), value: bytes(value)) }
 
 @Suite struct DispatcherTests {
-  @Test func clientRangeCallsSelectTheRequestedKeysAndEveryKeyValueRequestCarriesADeadline() throws {
+  @Test func clientRangesSelectTheRequestedKeysAndPutsRangesAndDeletesCarryADeadline() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -37,7 +37,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(server.received.allSatisfy { $0.deadlineMS > 0 && $0.deadlineMS <= 20_000 })
   }
 
-  @Test func serverErrorsReachTheCallerWithoutARetry() throws {
+  @Test func emptyKeyAndFutureRevisionErrorsReachTheCallerWithoutARetry() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -50,7 +50,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
   }
 
   /// A step must not wait for a call that has already ended.
-  @Test func oversizedOrExpiredCallsFailWithoutWaiting() throws {
+  @Test func aClientCallFailsAsTooLargeIfOversizedAndAsDeadlineExceededIfAlreadyExpired() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -65,7 +65,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     }
   }
 
-  @Test func anUnreachableServerIsSkipped() throws {
+  @Test func theClientSendsPutsToTheNextEndpointWhenOneIsUnreachable() throws {
     let (dead, alive) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()
@@ -94,7 +94,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(!breaking.received.isEmpty)
   }
 
-  @Test func writeThatWasSentIsNotSentAgain() throws {
+  @Test func aWriteWhoseConnectionDropsAfterSendingFailsAsOutcomeUnknownAndIsNotRetried() throws {
     let (breaking, alive) = (try FakeServer(), try FakeServer())
     defer {
       breaking.stop()
@@ -166,7 +166,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(alive.contents.count == done)
   }
 
-  @Test func anUnavailableErrorRetriesReadsButNotWrites() throws {
+  @Test func theClientRetriesReadsButNotWritesAfterAnUnavailableError() throws {
     let (busy, alive) = (try FakeServer(), try FakeServer())
     defer {
       busy.stop()
@@ -227,7 +227,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
   }
 
   /// A server of another protocol has executed nothing, so a write is retried on the next endpoint.
-  @Test func aServerOfAnotherProtocolIsSkipped() throws {
+  @Test func theClientRetriesAPutOnTheNextEndpointIfAServerDoesNotSpeakTheNativeProtocol() throws {
     let (stranger, alive) = (try FakeServer(greeting: bytes("HTTP/1.1 400 Bad Request\r\n\r\n")), try FakeServer())
     defer {
       stranger.stop()

@@ -5,7 +5,7 @@ import Testing
 @testable import NeedletailClient
 
 @Suite struct EndpointTests {
-  @Test func everyEndpointSyntaxIsParsed() throws {
+  @Test func endpointsParseAsHostPortURLOrUnixSocketAndDefaultToPort2379() throws {
     #expect(try Endpoint("127.0.0.1:2379").address == .network(host: "127.0.0.1", port: 2379))
     #expect(try Endpoint("http://db.example:80/").address == .network(host: "db.example", port: 80))
     #expect(try Endpoint("localhost").address == .network(host: "localhost", port: 2379))
@@ -27,7 +27,7 @@ import Testing
     "a/b",
     "http://", "unix:", "unix:" + String(repeating: "x", count: 108), "a\0b:1", "a:１",
   ])
-  func invalidEndpointsAreRejected(_ text: String) {
+  func theEndpointParserRejectsMalformedSchemesHostsPortsAndSocketPaths(_ text: String) {
     do {
       _ = try Endpoint(text)
       Issue.record("\(text) was taken")
@@ -53,7 +53,7 @@ import Testing
     for text in ["", ",", " , "] { #expect(throws: ClientError.self) { try Endpoint.list(text) } }
   }
 
-  @Test func keyRangesEncodeTheirBoundsAsEtcdDoes() {
+  @Test func prefixFromKeyAndSingleKeyRangesEncodeToEtcdsKeyAndRangeEnd() {
     #expect(KeyRange.prefix([1, 2]).bounds == ([1, 2], [1, 3]))
     #expect(KeyRange.prefix([1, 0xFF]).bounds == ([1, 0xFF], [2]))
     #expect(KeyRange.prefix([0xFF, 0xFF]).bounds == ([0xFF, 0xFF], [0]))

@@ -34,7 +34,7 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  @Test func theClientLogsInAgainOnceAuthenticationIsEnabled() throws {
+  @Test func aClientThatConnectedWithAuthDisabledLogsInAndRetriesOnceAuthIsEnabled() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let client = makeClient([server])
@@ -93,7 +93,7 @@ private let put = PutRequest(key: [1], value: [2])
     }
   }
 
-  @Test func connectionsShareTheToken() throws {
+  @Test func aClientReusesItsAuthTokenForStreamedRangesAndLogsInAgainOnlyIfItIsRejected() throws {
     try withServer { server in
       let client = makeClient([server])
       _ = try client.put(put)
@@ -121,7 +121,7 @@ private let put = PutRequest(key: [1], value: [2])
   }
 
   /// Another service that listens on the port must not receive the password.
-  @Test func noCredentialsAreSentToAServerOfAnotherProtocol() throws {
+  @Test func theClientSendsNoCredentialsToAServerThatGreetsInAForeignProtocolSuchAsSSH() throws {
     let server = try FakeServer(greeting: Array("SSH-2.0-OpenSSH_9.2\r\n".utf8))
     defer { server.stop() }
     let client = makeClient([server])

@@ -105,7 +105,7 @@ private func pair(_ key: String, revision: Int64) -> KeyValue {
     #expect(found == nil)
   }
 
-  @Test func aSnapshotResponseWithAnExtremeOffsetIsRejected() throws {
+  @Test func theClientRejectsASnapshotDownloadChunkWhoseOffsetIsNotTheRequestedOne() throws {
     let server = try FakeServer()
     defer { server.stop() }
     server.onRequest { request in

@@ -130,7 +130,7 @@ extension FakeServer {
     #expect(other.count(.put) == 0 && dispatcher.pendingCount == 2)
   }
 
-  @Test func routingPrefersTheLeaderAndForSerializableReadsTheNearest() throws {
+  @Test func routingOptionsSendRequestsToTheLeaderAndSerializableReadsToTheNearestMember() throws {
     options.routing = Routing(preferLeader: true, nearest: true)
     options.checkInterval = .milliseconds(100)
     for server in servers[..<2] {
@@ -151,7 +151,7 @@ extension FakeServer {
     #expect(try settles(on: [0, 0, 6], .range) { _ = try client.range(serializable) })
   }
 
-  @Test func endpointSyncFollowsTheMemberList() throws {
+  @Test func endpointAutoSyncRoutesCallsToTheVotersInTheLatestMemberList() throws {
     options.routing.syncEvery = .zero
     options.checkInterval = .milliseconds(20)
     let client = makeClient(of: 1)
@@ -166,7 +166,7 @@ extension FakeServer {
     #expect(try settles(on: [6, 0, 0], .range) { _ = try client.range(get) })
   }
 
-  @Test func advertisedAddressOfAnotherClusterGetsNoRequest() async throws {
+  @Test func theClientSendsOnlyStatusCallsToADiscoveredEndpointWithAnotherClusterID() async throws {
     for server in servers { server.list(servers.map { member($0) }) }
     servers[1].onStatus { $0.header.clusterID = 9 }
     let client = try Client(endpoints: [servers[0].endpoint], routing: Routing(syncEvery: .seconds(60)))

@@ -68,7 +68,7 @@ import Testing
 
   /// Clock drift beyond the bound of leader leases causes stale reads, which the checker detects. The shrunk run still
   /// fails.
-  @Test func staleReadsAreDetectedAndTheFailingRunIsShrunk() throws {
+  @Test func theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults() throws {
     var settings = ClusterSettings()
     settings.clocks = .unbounded
     let failure = "the clients' history is not-linearizable"

@@ -123,8 +123,7 @@ private final class InitialMember {
 
 @Suite struct FirstContactTests {
   @Test(arguments: [PeerRejection.Code.wiped, .removed, .otherOrigin])
-  func anEmptyMemberExitsOnEveryStartIfAPeerReportsItWipedRemovedOrFromAnotherSnapshot(code: PeerRejection.Code) throws
-  {
+  func anEmptyMemberFailsEveryStartIfAPeerRejectsItAsWipedRemovedOrFromAnotherBackup(code: PeerRejection.Code) throws {
     let member = try InitialMember()
     for _ in 0..<3 {
       member.accepted(by: member.peer)
@@ -137,7 +136,7 @@ private final class InitialMember {
     }
   }
 
-  @Test func aMemberRejectedAsWipedCampaignsAfterItsRestartIfAllPeersThenAcceptItsHandshake() throws {
+  @Test func aMemberRejectedForLostDataCampaignsAfterARestartOnceAllPeersAcceptIt() throws {
     let member = try InitialMember()
     member.rejected(.wiped)
     try member.restart()
@@ -147,13 +146,13 @@ private final class InitialMember {
   }
 
   /// Rejections from a quorum of wiped members would stop the survivor.
-  @Test func anEmptyMemberExitsAndSendsNothingIfAPeerListsItWithAnotherDataDirectory() throws {
+  @Test func aMemberWithoutDataExitsWithoutSendingIfAPeerKnowsItByAnotherDataDirectoryID() throws {
     let member = try InitialMember()
     member.listed(withDisk: 2)
     #expect(member.error != nil && member.sent.isEmpty)
   }
 
-  @Test func anEmptyMemberKeepsRunningIfARestoredPeerHasNoDataDirectoryOnRecordForIt() throws {
+  @Test func anEmptyMemberDoesNotExitWhenARestoredPeerRejectsItButHasNoRecordOfItsData() throws {
     let member = try InitialMember()
     member.listed(withDisk: 0)
     member.rejected(.otherOrigin, history: 0)
@@ -173,7 +172,7 @@ private final class InitialMember {
     #expect(member.messages.map(\.reject) == [false])
   }
 
-  @Test(arguments: [true, false]) func anEmptyMemberDelaysItsCampaignOnlyFiveSecondsForAPeerThatAnswersNoHandshake(
+  @Test(arguments: [true, false]) func anEmptyMemberWaitsFiveSecondsForASilentPeersHandshakeAndThenCampaigns(
     preVote: Bool
   ) throws {
     let member = try InitialMember(preVote: preVote)
@@ -187,7 +186,7 @@ private final class InitialMember {
   }
 
   @Test(arguments: [true, false])
-  func aMemberWithLogEntriesOrRestoredDataCampaignsEvenIfAPeerClaimsItLostItsDataDirectory(isRestored: Bool)
+  func aMemberWithLogEntriesOrRestoredDataStillCampaignsWhenAPeerReportsItAsWiped(isRestored: Bool)
     throws
   {
     let member = try InitialMember(isRestored: isRestored)

@@ -17,7 +17,7 @@ import Testing
     } catch { return true }
   }
 
-  @Test func theSafetyCheckerReportsTwoLeadersOrVotesInATermAndDifferentEntriesAtAnIndex() throws {
+  @Test func theRaftSafetyCheckerDetectsTwoLeadersInATermDoubleVotesAndConflictingCommits() throws {
     var invariants = ClusterInvariants(ConfigState(voters: [1, 2, 3]))
     try invariants.check(leader: 1, term: 2)
     try invariants.check(leader: 1, term: 2)
@@ -33,7 +33,7 @@ import Testing
   }
 
   /// An entry needs a quorum of the membership before it, or of the one before that, since its leader may lag behind.
-  @Test func theOracleRequiresACommittedEntryOnAQuorumOfItsMembership() throws {
+  @Test func theSimulatorReportsACommittedEntryThatNoQuorumOfVotersHolds() throws {
     var invariants = ClusterInvariants(ConfigState(voters: [1, 2, 3]))
     #expect(fails { try invariants.check(holders: { $0 == 1 }, of: entry(5)) })
     try invariants.check(holders: { $0 != 3 }, of: entry(5))
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func theAuthCheckerPermitsAccessOnlyIfTheCallerHadPermissionAtOrAfterTheGivenLogIndex() {
+  @Test func theAuthOracleAcceptsARequestOnlyIfItsCallerWasAuthorizedAtSomePointSinceALogIndex() {
     var auth = AuthOracle()
     let user = Proposer.user(Caller(.certificate, Array("ann".utf8), revision: 0))
     for (place, change) in [AuthChange.grantRoot("ann"), .enable, .revokeRoot("ann")].enumerated() {
@@ -76,7 +76,7 @@ import Testing
     #expect(auth.mayHavePermitted(user, since: 30))
   }
 
-  @Test func anEncodedRaftConfStateRoundTripsAndFailsToDecodeIfTruncatedOrItsCountsAreTooLarge() {
+  @Test func raftConfStateDecodingAcceptsValidBytesAndRejectsTruncatedOrOversizedLists() {
     let states = [
       ConfigState(), ConfigState(voters: [1, .max]),
       ConfigState(voters: [4], votersOutgoing: [1, 2, 3], learners: [5, 6], learnersNext: [1], autoLeave: true),
@@ -124,7 +124,7 @@ import Testing
     try oracle.apply(ClusterCommand(id: 1, key: [1], kind: .delete(end: [])), at: 13, response: answer(6))
   }
   /// An alarm rejects requests that need space, until every member's alarm is disarmed.
-  @Test func theStoreOracleExpectsPutsToFailUnderNoSpace() throws {
+  @Test func theSimulatorsReferenceModelExpectsPutsToFailUntilANoSpaceAlarmIsDisarmed() throws {
     var oracle = StoreOracle()
     let put = ClusterCommand(id: 1, key: [1], kind: .put(value: [9]))
     try oracle.apply(ClusterCommand(id: 1, kind: .raiseNoSpace(member: 2)), at: 2, response: rejection(.noSpace))

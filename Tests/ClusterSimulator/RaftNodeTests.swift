@@ -64,7 +64,7 @@ import Testing
 
   /// A crash right after the acknowledgement must not revert the change.
   @Test(arguments: [CommandTag.alarm, .noSpace, .configChange])
-  func aChangeOfMembersOrAlarmsIsAppliedOnlyWhenItsCommitIsDurable(tag: CommandTag) throws {
+  func membershipAndAlarmEntriesAreAppliedOnlyAfterTheirCommitIndexIsOnDisk(tag: CommandTag) throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     let entries = [CommandTag.put, tag, .put].enumerated().map { place, tag in
@@ -124,7 +124,7 @@ import Testing
     #expect(sent.map(\.index) == [20, 13] && sent.map(\.reject) == [true, false])
   }
 
-  @Test func aSnapshotIsAcknowledgedOnlyAfterTheWALRecordsIt() throws {
+  @Test func aFollowerAcknowledgesAnInstalledRaftSnapshotOnlyAfterItsWALRecordsIt() throws {
     let disk = SimulatedLogDevice()
     let replica = try start(disk)
     try answers(replica, to: Message(.heartbeat, to: 1, from: 2, term: 5))
@@ -149,7 +149,7 @@ import Testing
     #expect(try open(disk.crashImage { _ in false }).termFile.promised == nil)
   }
 
-  @Test func aMemberUnsureWhereItsLostLogEndedVotesOnlyForCandidatesWithEntriesOfALaterTerm() throws {
+  @Test func aMemberThatLostALogOfUnknownLengthVotesOnlyForCandidatesWithEntriesOfALaterTerm() throws {
     let replica = try start(try afterDamage(at: 9))
     #expect(try !votes(replica, for: 2, term: 9, last: EntryID(term: 7, index: 1_000)))
     #expect(try votes(replica, for: 2, term: 10, last: EntryID(term: 9, index: 11)))
@@ -202,7 +202,7 @@ import Testing
   }
 
   /// The leader may still lose the entry. That includes the first entries of a new member, which never stored a vote.
-  @Test func aFollowersAppendedEntriesStayUncommittedAfterARestart() throws {
+  @Test func aRestartedFollowerKeepsUncommittedEntriesWithoutTreatingThemAsCommitted() throws {
     let disk = SimulatedLogDevice()
     let append = Message(.append, to: 1, from: 2, term: 5, entries: [Entry(term: 5, index: 1, data: [1])])
     #expect(try answers(try start(disk), to: append).map(\.type) == [.appendResponse])
@@ -213,7 +213,7 @@ import Testing
   }
 
   /// The sender proposes again when it learns of a later term, so the original must not reach that term's log too.
-  @Test func aForwardedProposalSentInAnEarlierTermThanTheReceiversIsDropped() throws {
+  @Test func aMemberDropsAProposalThatWasForwardedInAnEarlierTerm() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5)
     let proposal = Message(.propose, to: 1, from: 3, logTerm: 4, entries: [Entry(data: [1])])
@@ -221,7 +221,7 @@ import Testing
   }
 
   /// A revocation that one leader decided must not run under the next, which may have renewed the lease.
-  @Test func aLeaseRevocationFromAnEarlierTermIsDropped() throws {
+  @Test func aLeaseRevocationQueuedInAnEarlierTermIsNotForwardedToTheNewLeader() throws {
     let node = try start(SimulatedLogDevice())
     try follow(node, term: 5)
     var (proposals, effects) = (Proposals(incarnation: 1, timeout_ns: 1_000), Effects())

@@ -26,7 +26,7 @@ extension SimulatedCluster {
 
 struct WipedMemberTests {
   /// The wiped member and the removed one have no state, and are two of the three members in their flags.
-  @Test(arguments: seeds(8)) func aWipedMemberExitsInsteadOfFormingAQuorumWithAnEmptyMemberRemovedBeforeItsFirstStart(
+  @Test(arguments: seeds(8)) func aWipedMemberExitsInsteadOfFormingAQuorumWithARemovedMemberThatHasNoData(
     seed: UInt64
   ) throws {
     let cluster = try SimulatedCluster.scripted(from: seed)

@@ -11,7 +11,7 @@ import Testing
   }
 
   @Test(.enabled(if: !scripts.isEmpty, "no scripts in \(Vectors.folders)"))
-  func etcdRaftScriptsReplayVerbatim() throws {
+  func etcdRaftsTestScriptsProduceExactlyTheirExpectedOutput() throws {
     var (commands, verbatim) = (0, 0)
     for path in Self.scripts {
       let replay = try ScriptReplay(file: path)

@@ -12,7 +12,7 @@ import Testing
 
   /// An error of a command in the input is printed, and the next command runs. An error of the first command ends the
   /// input.
-  @Test func inARaftDataDrivenTestAnErrorSkipsTheRestOfTheInputOnlyIfTheFirstCommandFailed() {
+  @Test func theRaftScriptRunnerAbortsAnInputBlockOnlyIfItsFirstCommandFails() {
     check(
       """
       log-level error
@@ -57,7 +57,7 @@ import Testing
   }
 
   /// A script may campaign where the product would not, because the product protects leader leases.
-  @Test func aScriptCanForceAFollowerToCampaignDuringALeaderLease() {
+  @Test func aRaftDataDrivenTestCanForceAFollowerToCampaignDuringALeaderLease() {
     check(
       """
       log-level none

@@ -90,7 +90,7 @@ struct LocalStoreTests {
     }
   }
 
-  @Test func aRestartedReplicaIsUnavailableUntilItServesAgain() throws {
+  @Test func directReadsOfARestartedReplicasFileFailAsUnavailableUntilTheReplicaServesAgain() throws {
     let (crashed, store) = (try servingReplica(), try open())
     try crashed.put(["k"], "not durable")
     crashed.database.close()
@@ -107,7 +107,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "again")
   }
 
-  @Test func aRestartedReplicaChangesItsSharedMemoryStatusWordAndOpenReadersKeepReading() throws {
+  @Test func directReadsContinueAfterAReplicaRestartsAndPublishesANewAvailabilityValue() throws {
     let (first, store) = (try servingReplica(), try open())
     let before = first.database.sharedStatus?.available
     first.database.close()
@@ -117,7 +117,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "first")
   }
 
-  @Test func directReadsOfAReplicasFileFailWhileItsSharedMemoryStatusSaysUnavailable() throws {
+  @Test func localStoreReadsFailWhileTheReplicaMarksItselfUnavailable() throws {
     let (replica, store) = (try servingReplica(), try open(limit: nil))
     replica.database.setSharedStatus(isAvailable: false, confirmedAt_ns: bootNanoseconds())
     #expect(throws: unavailable) { try store.value("k") }
@@ -127,7 +127,7 @@ struct LocalStoreTests {
     #expect(try store.value("k") == "second")
   }
 
-  @Test func directReadsReportAReplacedDataDirectoryOnceTheOldReplicaLosesUpstreamContact() throws {
+  @Test func localReadsOfAReplacedDataDirectoryFailOnceItsReplicaLosesUpstreamContact() throws {
     let (old, store) = (try servingReplica(), try open(limit: nil))
     #expect(rename(directory, root.file("deleted")) == 0)
     let new = try servingReplica()
@@ -150,7 +150,7 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.unsupportedFormat(found: 2)) { try open() }
   }
 
-  @Test func aLongLivedReaderOfAReplicasFileBlocksReuseOfNoMoreSpaceThanTheLiveDataSize() throws {
+  @Test func aLongLivedReaderGrowsAReplicasFileByAtMostAboutTheLiveDataSize() throws {
     let (replica, store) = (try servingReplica(), try open())
     let keys = (0..<200).map { "key \($0)" }
     func overwrite(_ generations: Range<Int>) throws {

@@ -7,13 +7,12 @@ import Testing
 @testable import NeedletailMVCC
 
 struct StoredRecordTests {
-  @Test func theDirectFileReaderAndTheServerAgreeOnTheFormatVersionAndMetadataPositions() {
+  @Test func theLocalStoreAndTheServerAgreeOnTheFormatVersionAndMetadataPositions() {
     #expect(LocalView.format == Store.format)
     #expect(LocalView.formatWord == StoreWord.format && LocalView.revisionWord == StoreWord.revision)
   }
 
-  @Test(arguments: seeds(1)) func theDirectFileReaderAndTheServerDecodeValidAndCorruptKeyValueRecordsAlike(seed: UInt64)
-  {
+  @Test(arguments: seeds(1)) func theLocalStoreAndTheServerDecodeValidAndCorruptKeyValueRecordsAlike(seed: UInt64) {
     var random = SeededGenerator(seed)
     var disagreements: [[UInt8]] = []
     for _ in 0..<2000 {

@@ -127,7 +127,7 @@ extension Fixture {
   }
 
   /// Within one commit, only the commands between raising and disarming the alarm are rejected.
-  @Test func aNoSpaceAlarmRejectsOnlyPutsBetweenItsActivationAndDisarmingInOneBackendCommit() throws {
+  @Test func withinOneCommitOnlyPutsBetweenRaisingAndDisarmingTheNoSpaceAlarmAreRejected() throws {
     let fixture = try Fixture()
     let put = Fixture.put([1], [1], 0, false, false, false)
     let answers = try fixture.commit([put, Fixture.raise(noSpace), put, Fixture.lower(noSpace), put])
@@ -138,7 +138,7 @@ extension Fixture {
     #expect(try fixture.get([1])?.version == 2)
   }
 
-  @Test func transactionQuotaCostsFollowEtcdsEstimates() {
+  @Test func aTransactionsQuotaCostIsTheCostOfThePutsInItsCostlierBranch() {
     func cost(_ spec: TxnSpec) -> Int { Arena().transaction(spec).putCost }
     let small = OperationSpec.put(PutSpec(key: [1, 2], value: [3]))
     let large = OperationSpec.put(PutSpec(key: [1], value: Bytes(repeating: 0, count: 1000)))

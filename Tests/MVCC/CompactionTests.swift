@@ -136,7 +136,7 @@ import Testing
   }
 
   /// A reader that was pinned before the removal can still read its history.
-  @Test func pinnedReadersKeepTheirHistory() throws {
+  @Test func aReaderPinnedBeforeACompactionCanStillReadTheCompactedRevisions() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put([7], [UInt8(i)]) }
     let reader = try fixture.database.makeReader()

@@ -19,7 +19,7 @@ import Testing
     }
   }
 
-  @Test func rejectedRequestsReturnEtcdsCodeAndMessage() throws {
+  @Test func invalidRangesPutsAndDeletesFailWithEtcdsStatusCodeAndMessage() throws {
     let fixture = try Fixture()
     let key = Bytes("k".utf8)
     expectError(.invalidArgument, "etcdserver: key is not provided") { _ = try fixture.range(RangeSpec(key: [])) }
@@ -78,7 +78,7 @@ import Testing
     #expect(try fixture.delete(long, long + [1]).deleted == 0)
   }
 
-  @Test func openingTheStoreFailsOnMismatchedClusterAndMemberIDsOrAnUnknownFormatVersion() throws {
+  @Test func openingAStoreFailsIfItBelongsToAnotherMemberOrHasAnUnknownFormatVersion() throws {
     let fixture = try Fixture()
     #expect(throws: MVCCError.self) {
       _ = try Store.open(fixture.database, identity: StoreIdentity(clusterID: 1, memberID: 2))
@@ -89,7 +89,7 @@ import Testing
     }
   }
 
-  @Test func responsesOverTheSizeLimitAreRejected() throws {
+  @Test func aRangeOverTheResponseSizeLimitIsRejectedWithoutPartialOutput() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
@@ -112,7 +112,7 @@ import Testing
 
   /// All ranges of a store share one sort budget, and return their share. A sort with a limit holds little memory,
   /// however many keys it scans.
-  @Test func sortingStaysWithinItsMemoryBudget() throws {
+  @Test func aSortedRangeFailsIfItExceedsTheSortMemoryBudgetAndReleasesItsMemory() throws {
     let fixture = try Fixture()
     for i in 0..<3_000 { _ = try fixture.put(Bytes("key\(i)".utf8), [UInt8(i % 7)]) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, sortLimit: 100_000)
@@ -138,7 +138,7 @@ import Testing
   }
 
   /// Any bytes that no writer produces result in errors.
-  @Test(arguments: seeds(3)) func corruptRecordsGiveDataLossErrors(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func aRangeThatFailsOnACorruptMVCCRecordReportsDataLoss(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     for i in 0..<40 { _ = try fixture.put(Bytes("k\(i % 4)".utf8), Bytes(repeating: 5, count: i)) }

@@ -33,7 +33,7 @@ import Testing
   }
 
   /// As in etcd, both deletions report the pair from before the revision, and the put between them creates the key.
-  @Test func aRevisionMayDeleteAKeyTwice() throws {
+  @Test func deletePutDeleteOfAKeyInOneTxnYieldsThreeEventsAndBothDeletesCarryTheOldValue() throws {
     let fixture = try Fixture()
     _ = try fixture.put(Bytes("b".utf8), Bytes("old".utf8))
     let delete = OperationSpec.delete(DeleteSpec(key: Bytes("a".utf8), end: [0]))
@@ -47,7 +47,7 @@ import Testing
 
   /// The previous value is found without scanning all changes of the revision. With so many keys, a scan would take
   /// minutes.
-  @Test func whenATransactionPutsAndDeletesManyKeysOnlyEventsOfPreexistingKeysHaveAPrevKV() throws {
+  @Test func inAHugeTransactionOnlyEventsForKeysThatExistedBeforeItHaveAPrevKV() throws {
     let fixture = try Fixture()
     let count = 100_000
     let puts = TxnSpec(success: (0..<count).map { put("k\($0)", "v") })
@@ -158,7 +158,7 @@ import Testing
   }
 
   /// A capture that exceeds its limit keeps nothing, and the next capture is complete again.
-  @Test func anOverflowingWatchEventBufferReturnsNoEventsButCapturesLaterRevisionsAgain() throws {
+  @Test func theWatchEventBufferDropsAllItsEventsOnOverflowAndThenCapturesNewOnes() throws {
     let fixture = try Fixture()
     fixture.writer.capture?.free()
     fixture.writer.capture = EventCapture(bytesMax: 100)

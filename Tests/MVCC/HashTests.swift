@@ -50,7 +50,7 @@ extension Fixture {
   }
 
   /// Stores with the same commands and compaction have equal hashes, at any progress of removal and across a restart.
-  @Test func hashesDoNotDependOnHowMuchCompactedHistoryHasBeenRemoved() throws {
+  @Test func hashKVIsTheSameHoweverFarTheRemovalOfCompactedRevisionsHasProgressed() throws {
     let (slow, fast) = (try Fixture(), try Fixture())
     for fixture in [slow, fast] { try fill(fixture) }
     #expect(try slow.hash() == fast.hash() && slow.hash(30) == fast.hash(30))

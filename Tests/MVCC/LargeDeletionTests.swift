@@ -19,7 +19,7 @@ import Testing
   }
 
   /// A range deletion and a lease revocation both spill to the file as they proceed.
-  @Test(arguments: [false, true]) func aLargeDeleteRangeOrLeaseRevokeEndsWithinTheWriteTransactionsMemoryLimit(
+  @Test(arguments: [false, true]) func aLargeDeleteRangeOrLeaseRevokeIsWithinTheDirtyPageLimitWhenItFinishes(
     byLease: Bool
   ) throws {
     let fixture = try Fixture(inParts: true)

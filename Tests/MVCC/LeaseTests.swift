@@ -56,7 +56,7 @@ extension Fixture {
 }
 
 @Suite struct LeaseTests {
-  @Test func invalidLeaseRequestsReturnEtcdsErrors() throws {
+  @Test func duplicateLeaseIDsUnknownLeasesAndTooLargeTTLsAreRejectedWithEtcdsErrors() throws {
     let fixture = try Fixture()
     #expect(try fixture.grant(7, ttl: 9_000_000_000) == 1)
     #expect(throws: MVCCError.leaseExists) { _ = try fixture.grant(7, ttl: 5) }

@@ -24,7 +24,9 @@ import Testing
   }
 
   /// Lists of different revisions and ends are interleaved with each other and with writes. A range without a limit is the oracle.
-  @Test(arguments: seeds(3)) func everyPageReportsTheCountOfRemainingKeys(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func eachPageOfAPaginatedRangeReportsTheRemainingKeyCountDespiteInterleavedWrites(
+    seed: UInt64
+  ) throws {
     var generator = SeededGenerator(seed)
     let fixture = try Fixture()
     func change() throws -> Int64 {
@@ -82,7 +84,7 @@ import Testing
   }
 
   /// The first values are large and the rest tiny, so only a projection finds this range too large.
-  @Test func aRangeThatCanBeStreamedIsNotBufferedIfItsFirstValuesPredictAnOversizedResponse() throws {
+  @Test func aStreamableRangeIsNotBufferedIfItsFirstValuesPredictAnOversizedResponse() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(key(i), Bytes(repeating: 1, count: i < 5 ? 1_000 : 1)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, inlineLimit: 64 << 10)

@@ -97,7 +97,7 @@ import Testing
   }
 
   /// These reads return little but scan much, so they must not run on a thread where other requests wait.
-  @Test func aReadOnTheEventLoopThreadAbortsWithoutOutputIfItScansMoreKeysThanAllowed() throws {
+  @Test func aReadOverTheReactorsScanLimitFailsWithoutWritingAPartialResponse() throws {
     let fixture = try Fixture()
     for i in 0..<450 { _ = try fixture.put(Bytes("k\(i)".utf8), [1]) }
     for i in 0..<150 { _ = try fixture.delete(Bytes("k\(i)".utf8)) }
@@ -114,7 +114,7 @@ import Testing
       RangeSpec(key: [0], end: [0], order: .descend, target: .value, keysOnly: true, minMod: 1_000),
     ]
     for spec in long {
-      #expect(throws: MVCCError.self) {
+      #expect(throws: MVCCError.scanLimitExceeded(limit: spec.target == .key ? 100 : 200)) {
         try withQuery(spec) { (query) throws(MVCCError) in
           try store.range(view, query, into: &out)
         }
@@ -160,7 +160,7 @@ import Testing
 
   /// The transaction is rejected before any change. Entries logged under older rules are applied as they were then.
   @Test(arguments: [CommandRules.version2, .version3])
-  func aTransactionOverTheScanOrResponseSizeLimitChangesNothingUnlessLoggedUnderOlderRules(rules: CommandRules) throws {
+  func aTxnOverTheScanOrResponseLimitIsRejectedInLogEntryVersion3ButAppliedInVersion2(rules: CommandRules) throws {
     let fixture = try Fixture()
     for i in 0..<300 { _ = try fixture.put(Bytes("key\(i)".utf8), Bytes(repeating: 7, count: 50)) }
     var limits = ReadLimits()
@@ -191,7 +191,7 @@ import Testing
   }
 
   /// Each member removes compacted deletions at its own pace, so a transaction's scan limit must not depend on that.
-  @Test func membersAgreeWhetherATransactionScansTooManyKeysWhateverTheirCompactionProgress() throws {
+  @Test func theTransactionScanLimitGivesTheSameResultOnMembersAtDifferentStagesOfCompaction() throws {
     let members = [try Fixture(), try Fixture()]
     for member in members {
       for i in 0..<60 { _ = try member.put(Bytes("key\(i)".utf8), [1]) }

@@ -50,7 +50,7 @@ import Testing
     return [0, 0x10] + varint(create) + [0x18] + varint(mod) + [0x20] + varint(version)
   }
 
-  @Test func theIntegrityCheckReportsOutOfRangeRevisionsAndTTLsAndTruncatedRecordsAsCorrupt() throws {
+  @Test func theStoreIntegrityCheckReportsTruncatedRecordsAndInvalidRevisionsOrTTLs() throws {
     let name: Bytes = [0, 0, 0, 0, 0, 0, 0, 5]
     let row: Bytes = [1, 1, 0, 0, 0, 9]
     let cases: [(KeyPath<Store, TreeID>, Bytes, Bytes)] = [
@@ -178,7 +178,7 @@ import Testing
   }
 
   /// Commands that encounter impossible entries fail instead of trapping.
-  @Test func putsAndLeaseListingReportCorruptionIfAStoredKeyVersionOrTTLIsOutOfRange() throws {
+  @Test func anOutOfRangeStoredKeyVersionOrLeaseTTLIsReportedAsCorruption() throws {
     let fixture = try Fixture()
     try set(fixture, fixture.store.current, [7], StoreCheckTests.pair(2, 2, .max))
     #expect(corruption { _ = try fixture.put([7], [1]) } != nil)

@@ -43,7 +43,7 @@ import Testing
     #expect(idle.revision == 2 && idle.responses.first == .delete(WriteAnswer(revision: 2)))
   }
 
-  @Test func aNestedTransactionMayDeleteAKeyThatAnEarlierOnePut() throws {
+  @Test func aKeyPutByOneNestedTransactionCanBeDeletedByTheNextInTheSameRequest() throws {
     let fixture = try Fixture()
     _ = try fixture.txn(
       TxnSpec(success: [.txn(TxnSpec(success: [put("a", "1")])), .txn(TxnSpec(success: [delete("a")]))]))
@@ -130,7 +130,7 @@ import Testing
 
   /// Both branches of a nested transaction may put the same key. A put that keeps the value of a key deleted earlier in
   /// the transaction stores an empty value.
-  @Test func bothBranchesMayPutTheSameKey() throws {
+  @Test func puttingAKeyInBothBranchesOfANestedTxnIsNotADuplicateKeyError() throws {
     let fixture = try Fixture()
     #expect(try fixture.txn(TxnSpec(success: [.txn(TxnSpec(success: [put("a")], failure: [put("a")]))])).revision == 2)
     _ = try fixture.put([97], [9])
@@ -142,7 +142,7 @@ import Testing
   }
 
   /// By the rules up to version 2.
-  @Test func aTransactionLoggedUnderOlderRulesKeepsItsWritesWhenItsResponseIsTooLarge() throws {
+  @Test func underVersion2ApplyRulesATransactionWithAnOversizedResponseStillCommitsItsWrites() throws {
     let fixture = try Fixture()
     for i in 0..<20 { _ = try fixture.put([UInt8(i + 1)], Bytes(repeating: 0, count: 1000)) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, responseLimit: 10_000)
@@ -165,7 +165,7 @@ import Testing
   }
 
   /// The store's state does not depend on the sort budget either: the whole transaction is applied, as one revision.
-  @Test func aTransactionLoggedUnderOlderRulesKeepsItsWritesWhenItsRangeIsTooLargeToSort() throws {
+  @Test func aTxnInAVersion2LogEntryKeepsItsWritesEvenIfItsRangeExceedsTheSortLimit() throws {
     let fixture = try Fixture()
     for i in 0..<200 { _ = try fixture.put(Bytes("key\(i)".utf8), [1]) }
     let store = try Store.open(fixture.database, identity: Fixture.identity, sortLimit: 1_000)

@@ -10,10 +10,13 @@ import Testing
   }
 
   /// Any requested change gives a valid membership or is rejected.
-  @Test(arguments: seeds(200)) func randomChangesKeepTheMembershipValid(seed: UInt64) throws {
+  @Test(arguments: seeds(200)) func aRandomConfigChangeIsEitherRejectedOrYieldsAValidRestorableMembership(seed: UInt64)
+    throws
+  {
     var random = SeededGenerator(seed)
     var tracker = Tracker(inflightMessagesMax: 4, inflightBytesMax: 0)
     tracker.adopt(try Changer(tracker, lastIndex: 1).simple([SingleChange(.addVoter, 1)]))
+    var accepted = 0
     for step in 0..<100 {
       let changer = Changer(tracker, lastIndex: UInt64(step))
       let before = tracker.config
@@ -24,6 +27,7 @@ import Testing
       default: after = try? changer.leavingJoint()
       }
       guard let after else { continue }
+      accepted += 1
       checkLawful(after)
       if !before.voters.isJoint, !after.config.voters.isJoint {
         #expect(before.voters.incoming.differences(from: after.config.voters.incoming) <= 1)
@@ -34,6 +38,7 @@ import Testing
       #expect(restored.config == tracker.config)
       #expect(restored.progress.ids == tracker.progress.ids)
     }
+    #expect(accepted > 0)
   }
 
   private func checkLawful(_ membership: Membership) {
@@ -74,7 +79,7 @@ import Testing
     #expect(joint.config == single.config, "\(changes) from \(start.config)")
   }
 
-  @Test func aConfStateWithDuplicateOrZeroIDsNoVotersOrStrayJointConsensusFieldsIsRejected() {
+  @Test func restoringAConfStateRejectsDuplicateIDsZeroIDsNoVotersAndJointFieldsWhenNotJoint() {
     let tracker = Tracker(inflightMessagesMax: 1, inflightBytesMax: 0)
     for state in [
       ConfigState(voters: [1, 1]), ConfigState(voters: [1], learners: [1]), ConfigState(learners: [1]),

@@ -153,7 +153,7 @@ import Testing
     #expect(!rejected { _ in })
   }
 
-  @Test func raftRefusesToStartWithACommitOrAppliedIndexBeyondItsLogOrAVoterThatIsAlsoALearner() throws {
+  @Test func raftRefusesToStartIfAnIndexIsBeyondItsLogOrAVoterIsAlsoALearner() throws {
     let storage = MemoryStorage()
     storage.set(HardState(term: 1, commit: 5))
     #expect(throws: RaftError.self) { try Raft(RaftOptions(id: 1, storage: storage)) }

@@ -5,7 +5,7 @@ import Testing
 /// Messages that no correct member sends, mixed with valid ones. Raft never traps, and its memory stays within the
 /// limits.
 @Suite struct FuzzTests {
-  @Test func invalidRaftMessagesNeverTrapOrGrowTheReadAndMessageQueuesWithoutBound() throws {
+  @Test func invalidMessagesNeitherCrashRaftNorGrowItsQueuesWithoutBound() throws {
     var outcomes: [String: Int] = [:]
     for seed in seeds(300) {
       do { try attack(seed: seed, forges: false, &outcomes) } catch {
@@ -20,7 +20,7 @@ import Testing
   }
 
   /// An application that forges storage responses loses its log, but Raft does not trap.
-  @Test func forgedStorageResponsesNeverTrap() {
+  @Test func forgedResponsesFromLogStorageNeverCrashRaft() {
     var outcomes: [String: Int] = [:]
     for seed in seeds(300) { try? attack(seed: seed, forges: true, &outcomes) }
     #expect(outcomes["taken", default: 0] > 0 && outcomes["malformed", default: 0] > 0)

@@ -27,7 +27,7 @@ import Testing
   }
 
   /// A slice is the prefix that fits, with at least one entry, wherever the entries are stored.
-  @Test func slicesRespectTheSizeLimitButHoldAtLeastOneEntry() throws {
+  @Test func aRaftLogSliceStaysWithinItsByteLimitButHoldsAtLeastOneEntry() throws {
     let size = Entry(term: 1, index: 1, data: [0]).encodedSize
     for stable in 0...6 {
       let log = try makeLog([1, 1, 1, 1, 1, 1], stable: stable)
@@ -38,7 +38,7 @@ import Testing
     }
   }
 
-  @Test func compactedAndUnavailableIndexesGiveDistinctErrors() throws {
+  @Test func readingBeforeTheRaftLogsStartThrowsCompactedAndPastItsEndThrowsUnavailable() throws {
     let log = try makeLog([1, 1, 2, 2, 3], stable: 4, compacted: 2)
     #expect(throws: StorageError.compacted) { try log.term(at: 1) }
     #expect(try log.term(at: 2) == 1)

@@ -17,7 +17,7 @@ import Testing
     #expect(next.log.unstable.entries.last?.kind ?? disk.log.last?.kind == .normal)
   }
 
-  @Test func aConfigChangeThatRemovesTheLastVoterOrLeavesANonJointConfigBecomesANoOpEntry() throws {
+  @Test func removingTheLastVoterOrExitingJointConsensusWhenNotInItBecomesANoOpEntry() throws {
     var (raft, storage) = try makeRaft(voters: [1])
     try elect(&raft, storage, votes: [])
     for changes in [[SingleChange(.remove, 1)], []] {

@@ -9,7 +9,7 @@ import Testing
     try raft.step(Message(type, to: 1, from: message.to, term: raft.term, index: index, context: message.context))
   }
 
-  @Test func readsWaitForTheTermsFirstCommit() throws {
+  @Test func aNewLeaderAnswersReadIndexOnlyAfterCommittingAnEntryOfItsOwnTerm() throws {
     for voters in [[NodeID(1)], [1, 2, 3]] {
       var (raft, storage) = try makeRaft(voters: voters, terms: [1, 1])
       try raft.campaign()
@@ -73,7 +73,7 @@ import Testing
     return try settle(&raft, storage).messages.first?.type
   }
 
-  @Test func aLeaderSkipsTheReadIndexHeartbeatIfItAndTheRequestingVoterOfItsTermFormAQuorum() throws {
+  @Test func readIndexNeedsNoHeartbeatIfTheLeaderAndASameTermRequestingVoterFormAQuorum() throws {
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 2) == .readIndexResponse)
     #expect(try firstWord(voters: [1, 2, 3], askedBy: 9) == .heartbeat, "a learner has no say")
     #expect(try firstWord(voters: [1, 2, 3, 4], askedBy: 2) == .heartbeat)
@@ -219,7 +219,7 @@ import Testing
   }
 
   /// A restarted member has forgotten which leader's lease it must respect.
-  @Test func aRestartedMemberGrantsNoVoteForAnElectionTimeout() throws {
+  @Test func withLeaseReadsARestartedMemberIgnoresVoteRequestsUntilAnElectionTimeoutPasses() throws {
     var (raft, _) = try makeRaft(terms: [1]) {
       $0.checkQuorum = true
       $0.readMode = .leaseBased

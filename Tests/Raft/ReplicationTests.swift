@@ -14,7 +14,7 @@ import Testing
   }
 
   /// A follower commits nothing beyond the index that the append matched, whatever the leader's commit index is.
-  @Test func followersCommitOnlyUpToTheMatchedIndex() throws {
+  @Test func aFollowerCommitsNoFurtherThanTheLastIndexThatTheLeadersAppendMatched() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1])
     try raft.step(Message(.append, to: 1, from: 2, term: 2, logTerm: 1, index: 1, commit: 3))
     #expect(raft.committed == 1)
@@ -40,7 +40,7 @@ import Testing
     #expect(storage.log.map(\.term) == [1, 1, 3])
   }
 
-  @Test func appendRejectionsHintWhereTheLogsMayAgree() throws {
+  @Test func anAppendRejectionHintsTheLastPossibleMatchSoTheLeaderSkipsConflictingTerms() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 2, 2, 2])
     try raft.step(Message(.append, to: 1, from: 2, term: 4, logTerm: 1, index: 4))
     let answer = try settle(&raft, storage).messages
@@ -121,7 +121,7 @@ import Testing
   }
 
   /// Entries written in an earlier term may have been replaced since, so the late storage response must be ignored.
-  @Test func aDiskWriteOfAnEarlierTermDoesNotMarkEntriesAsPersisted() throws {
+  @Test func aLateStorageAcknowledgementFromAnEarlierTermDoesNotMarkEntriesAsPersisted() throws {
     var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
     try raft.step(Message(.append, to: 1, from: 2, term: 1, entries: [Entry(term: 1, index: 1)]))
     let first = try raft.ready().messages.flatMap(\.responses)
@@ -157,7 +157,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.filter { $0.to == 3 }.map(\.index) == [5])
   }
 
-  @Test func aSnapshotThatMatchesTheLogTruncatesNothing() throws {
+  @Test func aFollowerKeepsItsLogWhenItReceivesARaftSnapshotOfEntriesItAlreadyHas() throws {
     var (raft, storage) = try makeRaft(terms: [1, 1, 1, 1])
     let snapshot = Snapshot(index: 2, term: 1, members: ConfigState(voters: [1, 2, 3]))
     try raft.step(Message(.snapshot, to: 1, from: 2, term: 1, snapshot: snapshot))
@@ -165,7 +165,7 @@ import Testing
     #expect(try settle(&raft, storage).messages.map(\.index) == [2])
   }
 
-  @Test func aFollowerAdoptsTheMembershipOfASnapshotThatIncludesIt() throws {
+  @Test func aFollowerAdoptsARaftSnapshotAndItsMembershipOnlyIfItIsListedAsAMember() throws {
     var (raft, storage) = try makeRaft()
     let members = ConfigState(voters: [1, 4, 5], votersOutgoing: [1, 2], learners: [6], autoLeave: true)
     let snapshot = Snapshot(index: 9, term: 1, members: members)

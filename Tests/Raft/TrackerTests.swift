@@ -87,7 +87,7 @@ import Testing
     #expect(one.isPaused && one.next == 1)
   }
 
-  @Test func replicationResumesAfterTheSnapshotsIndexUnlessTheSnapshotFailed() {
+  @Test func replicationResumesPastASentRaftSnapshotOrAtTheMatchIndexIfSendingFailed() {
     var one = progress(match: 1, next: 2)
     one.becomeSnapshot(index: 10)
     #expect(one.isPaused && one.next == 11 && one.pendingSnapshot == 10)
@@ -100,7 +100,7 @@ import Testing
   }
 
   /// The leader sends commit indexes until the follower has the highest one that it can use.
-  @Test func aFollowerIsDueACommitIndexUpdateOnlyIfItCouldAdvanceBeyondTheLastOneSent() {
+  @Test func aLeaderSendsANewCommitIndexOnlyIfTheFollowerCanCommitMoreEntriesWithIt() {
     var one = progress(match: 5, next: 6)
     one.becomeReplicate()
     #expect(one.canRaiseCommit(to: 4))

@@ -24,7 +24,7 @@ extension PasswordQueue<Int> {
 }
 
 @Suite struct PasswordQueueTests {
-  @Test func loginsAreServedRoundRobinByAddressAndOverflowDropsFromTheBusiestAddress() {
+  @Test func loginsAreServedRoundRobinByAddressAndAFullQueueDropsThoseOfTheBusiestAddress() {
     var queue = PasswordQueue<Int>()
     #expect(queue.add(all: 0..<257, from: 1) == [256])
     #expect(queue.add(all: 900..<902, from: 2) == [255, 254])
@@ -52,7 +52,7 @@ extension PasswordQueue<Int> {
     #expect(queue.removeAll() == [2, 3, 4])
   }
 
-  @Test func failedLoginsAreForgottenAfterAMinute() {
+  @Test func loginThrottlingForgetsTheFailuresOfAnAddressAfterAMinute() {
     var queue = PasswordQueue<Int>()
     for source in 1...20 as ClosedRange<UInt64> { #expect(queue.add(all: 0..<10, from: source) == []) }
     #expect(queue.run(failing: true).done.count == 200)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct AdvisoryTests {
   @Test("CVE-2020-15106, CVE-2020-15112: lengths in a command's caller and in rows of users are bounded")
-  func outOfBoundsLengthsInALogEntrysUserNameAndInStoredUsersAndRolesFailToDecode() {
+  func decodersOfLoggedUserNamesAndStoredUsersAndRolesRejectOutOfBoundsLengths() {
     let proposer = Proposer.user(Caller(.token, Array("anna".utf8), revision: 3))
     func read(_ bytes: [UInt8]) -> Proposer? { bytes.withUnsafeBytes { Proposer.read($0)?.0 } }
     var whole = proposer.signed(.put, UnsafeRawBufferPointer(start: nil, count: 0))

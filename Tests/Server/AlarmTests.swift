@@ -187,7 +187,7 @@ extension RunningNode {
   }
 
   /// After a disarm without free space, deletes succeed and the next put raises the alarm again.
-  @Test func disarmingOverQuotaAllowsDeletesButAPutRaisesTheAlarmAgain() throws {
+  @Test func afterDisarmingNoSpaceWhileOverQuotaDeletesSucceedAndAPutRaisesTheAlarmAgain() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { $0.quota.configuredBytes = 2 << 20 }
     var count = 0

@@ -10,7 +10,7 @@ import Testing
 @testable import NeedletailServices
 
 @Suite(.serialized) struct CareTests {
-  @Test func bytesWrittenToTheWALAndDatabaseAreCounted() throws {
+  @Test func putsIncreaseTheCountersOfBytesWrittenToTheWALAndTheDatabaseFile() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))

@@ -108,7 +108,7 @@ import Testing
     }
   }
 
-  @Test func aClosureScopedLockSetToCancelOnLossThrowsIfItsKeyIsDeletedWhileTheClosureRuns() async throws {
+  @Test func withLockThrowsIfCancelOnLossIsSetAndTheLockKeyIsDeletedWhileHeld() async throws {
     try await withSessions { client, session, _ in
       let value = try await Lock.withLock("n", session, cancelOnLoss: true) { _ -> Int? in nil }
       #expect(value == nil)
@@ -161,7 +161,7 @@ import Testing
     }
   }
 
-  @Test func withLockReplacesALeftoverLockKeyOfItsOwnSession() async throws {
+  @Test func withLockRecreatesALockKeyLeftBehindByItsOwnSession() async throws {
     try await withSessions { client, session, _ in
       let orphaned = try await client.put("n/" + String(session.lease, radix: 16), "")
       let revision = try await Lock.withLock("n", session) { $0.revision }
@@ -182,7 +182,7 @@ import Testing
     }
   }
 
-  @Test func aSessionsElectionKeyIsDeletedOnlyWhenTheLastOfItsWaitingCampaignsIsCancelled() async throws {
+  @Test func campaignsOfOneSessionShareAnElectionKeyThatIsDeletedWhenTheLastIsCancelled() async throws {
     try await withSessions { client, session, other in
       let holder = try await Lock.acquire("n", other)
       var waiters: [Task<Election, any Error>] = []

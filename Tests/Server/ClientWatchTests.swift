@@ -125,7 +125,7 @@ import Testing
     server.stop()
   }
 
-  @Test func aProgressRequestNotifiesEveryWatch() async throws {
+  @Test func requestWatchProgressDeliversTheCurrentRevisionToEachWatchOfTheClient() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let watches = ["a", "b"].map { client.watch(WatchRequest(.key(bytes($0)))) }

@@ -69,7 +69,7 @@ private final class Replay {
 
   /// The deleted key-value pairs exceed the response limit. Version 1 deleted them without returning them. Since
   /// version 2 the request is rejected.
-  @Test func aLoggedDeleteRangeIsAppliedUnderTheRulesOfTheFormatVersionRecordedInItsEntry() throws {
+  @Test func aDeleteWithOversizedPrevKVsIsAppliedFromAVersion1LogEntryButRejectedFromVersion2() throws {
     for (rules, revision, keys) in [(UInt8(1), UInt64(12), UInt64(0)), (2, 11, 10)] {
       let replay = try Replay(responseLimit: 5_000)
       for i in 0..<10 { try replay.apply(rules, .put, CommandTests.put([UInt8(i)], Bytes(repeating: 7, count: 1_000))) }
@@ -82,7 +82,7 @@ private final class Replay {
   }
 
   /// The same limit inside a transaction. A rejection also discards the transaction's other changes.
-  @Test func aLoggedTxnWhosePrevKVsExceedTheResponseLimitAppliesInEntryFormatOneButNotInTwo() throws {
+  @Test func aTxnWithOversizedPrevKVsIsAppliedFromAVersion1LogEntryButRejectedFromVersion2() throws {
     let request = TxnRequest(then: [.put(PutRequest(key: [99], value: [1])), .deleteRange(CommandTests.deletion)])
     for (rules, keys) in [(UInt8(1), UInt64(0)), (2, 10)] {
       let replay = try Replay(responseLimit: 5_000)
@@ -142,7 +142,7 @@ private final class Replay {
   }
 
   /// A replayed entry has no client, so its reads are skipped. Here they would reach an undecodable record.
-  @Test func logReplaySkipsTheReadsOfATransaction() throws {
+  @Test func replayingATxnFromTheRaftLogAppliesItsPutButSkipsItsRange() throws {
     let replay = try Replay()
     for key in UInt8(1)...3 { try replay.apply(2, .put, CommandTests.put([key])) }
     try replay.database.write { batch in
@@ -198,7 +198,7 @@ private final class Replay {
   }
 
   /// Members may use different page sizes, and must agree on which puts succeed.
-  @Test func aLongKeyIsAcceptedWithAnyPageSize() throws {
+  @Test func aPutOfA40KBKeyIsAppliedWhateverTheDatabasePageSize() throws {
     let key = Bytes(repeating: 5, count: 40_000)
     let transaction = TxnRequest(then: [.put(PutRequest(key: key, value: [1]))]).encoded()
     for pageSize in [512, 4096, 65536] {

@@ -61,6 +61,26 @@ import Testing
     }
   }
 
+  /// Every 500 ms, the server lets four connections finish their requests beyond the budget. These never finish.
+  @Test func stalledRequestsStopExceedingTheMemoryBudgetAt16MiB() throws {
+    let server = try RunningServer(.auto, reactors: 1, heldBytesMax: Self.budget)
+    defer { server.stop() }
+    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
+    let greedy = try (0..<60).map { _ in
+      let socket = try greeted(server)
+      _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
+      return socket
+    }
+    let limit = Self.budget + 16 * Self.mebibyte
+    #expect(eventually { server.group.memory.held >= limit })
+    // Without the limit, these six sweeps would admit 24 more requests.
+    sleep(3)
+    // The last sweep may admit four requests, whose buffers grow by doubling.
+    #expect(server.group.memory.held <= limit + 4 * 2 * Self.mebibyte, "\(server.group.memory.held)")
+    try expectService(server)
+    withExtendedLifetime(greedy) {}
+  }
+
   /// Once memory is free again, the paused requests are read and served.
   @Test(arguments: NativeFrontendTests.kinds) func requestsPausedByTheMemoryBudgetResumeOnceMemoryIsFreed(
     _ kind: ReactorKind
@@ -78,8 +98,8 @@ import Testing
   }
 
   /// Pipelines ranges whose responses are built inline, and gets of single large values.
-  @Test(arguments: NativeFrontendTests.kinds) func unreadResponsesStayWithinTheMemoryBudget(_ kind: ReactorKind) throws
-  {
+  @Test(arguments: NativeFrontendTests.kinds)
+  func unreadRangeResponsesHoldAtMostTheMemoryBudgetPlusTwoChunksPerConnection(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
@@ -120,7 +140,7 @@ import Testing
     #expect(try socket.frame().body.count > 200_000)
   }
 
-  @Test func unreadWatchesStayWithinOneMemoryBudgetAndDoNotStarveOtherWatches() throws {
+  @Test func unreadWatchStreamsUseBoundedMemoryAndDoNotStarveAWatchThatIsBeingRead() throws {
     let all = 1 << 20
     let server = try RunningServer(.auto, reactors: 1) {
       $0.watch.allStreamsBytes = all
@@ -156,7 +176,7 @@ import Testing
     withExtendedLifetime(greedy) {}
   }
 
-  @Test func watchesAreLimitedPerConnection() throws {
+  @Test func aWatchOverThePerConnectionLimitIsCancelledWhileOtherConnectionsCanStillWatch() throws {
     let server = try RunningServer(.auto) { $0.watch.connectionWatchersMax = 3 }
     defer { server.stop() }
     let create = SeenWatch(key: [1], end: [], start: 0).request

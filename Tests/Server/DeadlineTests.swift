@@ -82,7 +82,7 @@ import Testing
   }
 
   /// A caller that cannot get the lock before its deadline receives an error and leaves the queue.
-  @Test func aLockRequestThatTimesOutLeavesTheQueue() throws {
+  @Test func aLockRequestThatTimesOutFailsWithDeadlineExceededAndItsWaiterKeyIsDeleted() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     func grant(_ id: Int64) throws {
@@ -110,7 +110,7 @@ import Testing
   }
 
   /// Clients may choose deadlines so that one expires at every moment. A full scan must not follow each expiry.
-  @Test func theCallDeadlineTrackerExpiresCloselySpacedDeadlinesInFewSweeps() {
+  @Test func expiringManyCloselySpacedRequestDeadlinesTakesOnlyAFewScans() {
     var deadlines = CallDeadlines()
     let count = 100_000
     for i in 0..<count {

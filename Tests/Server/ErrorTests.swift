@@ -233,7 +233,7 @@ private enum Text {
     #expect(try response.body.withUnsafeBytes { try RangeResponse($0) }.header.revision == 10)
   }
 
-  @Test func requestsOverThePendingProposalOrResponseSizeLimitAreRejected() throws {
+  @Test func aPutOverThePendingBytesLimitAndATxnOverTheResponseSizeLimitAreRejected() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.pendingBytesLimit = 100_000
       $0.responseLimit = 200_000

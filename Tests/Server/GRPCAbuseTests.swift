@@ -20,7 +20,9 @@ import Testing
     return (Int(text.split(separator: " ")[1]) ?? 0) * 4096
   }
 
-  @Test(arguments: kinds) func frameFloodsCloseOnlyTheirOwnConnection(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func anHTTP2ControlFrameFloodClosesItsOwnConnectionWhileOtherClientsAreStillServed(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let bystander = try GRPCSocket(server)
@@ -121,7 +123,7 @@ import Testing
     }
   }
 
-  @Test func pingsAreAllowedBetweenCallsAndLimitedWhenIdle() throws {
+  @Test func http2PingsAreAnsweredBetweenCallsButTooManyInARowGetGoAway() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -174,7 +176,7 @@ import Testing
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
-  @Test func exceedingTheStreamLimitIsAProtocolError() throws {
+  @Test func openingMoreHTTP2StreamsThanTheAcknowledgedLimitGetsAGoAwayWithProtocolError() throws {
     var limits = HTTP2Limits()
     limits.streams = 256
     let server = try RunningServer(.auto, http2: limits)

@@ -23,7 +23,7 @@ import Testing
     }
   }
 
-  @Test(arguments: kinds) func aPutSplitAcrossTwoSendsIsReadBack(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aGRPCPutSplitAcrossTwoSocketWritesStoresItsValueIntact(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let probe = try GRPCSocket(server)
@@ -58,7 +58,7 @@ import Testing
     }
   }
 
-  @Test func invalidCallsGetGRPCStatusCodesAndEtcdsErrorMessages() throws {
+  @Test func malformedOversizedAndUnknownGRPCCallsFailWithEtcdStyleCodesAndMessages() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -114,7 +114,7 @@ import Testing
     #expect(other.status == .notFound && other.text == "unknown service")
   }
 
-  @Test func gzipRequestsAreDecompressedAndBombsRejected() throws {
+  @Test func gzipGRPCRequestsAreDecompressedUnlessTruncatedOrTooLargeWhenDecompressed() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -192,7 +192,9 @@ import Testing
     #expect(try quick.call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
-  @Test(arguments: kinds) func aWatchSurvivesAHalfCloseAndEndsOnAReset(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aWatchKeepsDeliveringAfterTheClientHalfClosesItsStreamAndEndsOnRSTStream(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server)
@@ -252,7 +254,7 @@ import Testing
   }
 
   /// The stream has the file, followed by the checksum that etcd's clients expect.
-  @Test func aSnapshotEndsWithAVerifiableChecksum() throws {
+  @Test func theSnapshotRPCStreamsABackupFileThatEndsWithAValidChecksum() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)

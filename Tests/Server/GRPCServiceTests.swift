@@ -197,7 +197,7 @@ import Testing
     }
   }
 
-  @Test func configuredPingAndStreamLimitsAreEnforced() throws {
+  @Test func excessPingsOnAnIdleHTTP2ConnectionAndStreamsOverTheLimitGetAGoAway() throws {
     var limits = HTTP2Limits()
     limits.pingInterval_ms = 0
     limits.streams = 3

@@ -53,7 +53,9 @@ extension PlainSocket {
 }
 
 @Suite(.serialized) struct GatewayTests {
-  @Test(arguments: reactorKinds) func pipelinedCallsGetTheSameResponsesHoweverTheirBytesAreSplit(_ kind: ReactorKind)
+  @Test(arguments: reactorKinds) func pipelinedJSONGatewayCallsGetTheSameResponsesHoweverTheirBytesAreSplit(
+    _ kind: ReactorKind
+  )
     throws
   {
     let server = try RunningServer(kind)
@@ -79,9 +81,11 @@ extension PlainSocket {
     }
   }
 
-  /// Each line is one of etcd's messages. A pipelined request is served after the snapshot, and an abandoned download
-  /// leaks nothing.
-  @Test(arguments: reactorKinds) func aSnapshotStreamedAsJSONReassemblesIntoAValidFile(_ kind: ReactorKind) throws {
+  /// Each line is one of etcd's messages. A pipelined request is served after the snapshot, and so is a request beside an
+  /// unread download.
+  @Test(arguments: reactorKinds) func aBackupStreamedByTheJSONGatewayReassemblesIntoAValidSnapshotFile(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     var random = SeededGenerator(1)
@@ -203,7 +207,7 @@ extension PlainSocket {
     #expect(server.node.watch.figures.streams.load(ordering: .relaxed) == 0)
   }
 
-  @Test func streamedRequestsAreParsedHoweverTheyAreSplit() throws {
+  @Test func streamedJSONKeepAliveRequestsAreAllAnsweredHoweverTheirBytesAreSplit() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     #expect(codes(try ask(server, post("lease/grant", #"{"TTL":100,"ID":7}"#))) == ["200"])
@@ -288,7 +292,7 @@ extension PlainSocket {
     try watchers[0].send(watch)
   }
 
-  @Test func corsAndHostAllowlistsAreEnforced() throws {
+  @Test func httpSendsCORSHeadersOnlyToAllowedOriginsAndRejectsUnlistedHostHeaders() throws {
     var options = HTTPOptions()
     options.origins = ["http://good"]
     options.hosts = ["localhost"]

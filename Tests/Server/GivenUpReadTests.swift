@@ -48,7 +48,9 @@ import Testing
     eventually { server.metrics[0].handled(rpc, .cancelled) == count }
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func aCancelFrameEndsALongRead(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func aNativeCancelFrameAbortsALongRangeOrTransactionAndReleasesItsReader(
+    _ kind: ReactorKind
+  ) throws {
     let server = try server(kind)
     defer { server.stop() }
     let socket = try greeted(server)
@@ -77,7 +79,9 @@ import Testing
   }
 
   /// Other calls on the connection are served meanwhile, and the server stops a read that the client cancels.
-  @Test(arguments: NativeFrontendTests.kinds) func aStreamResetCancelsALongRead(_ kind: ReactorKind) throws {
+  @Test(arguments: NativeFrontendTests.kinds) func resettingAGRPCStreamOrClosingItsConnectionCancelsALongRangeOrTxn(
+    _ kind: ReactorKind
+  ) throws {
     let server = try server(kind)
     defer { server.stop() }
     let client = try GRPCSocket(server)

@@ -23,7 +23,7 @@ import Testing
     response.range(of: "\r\n\r\n").map { String(response[$0.upperBound...]) } ?? ""
   }
 
-  @Test(arguments: reactorKinds) func healthVersionAndMetricsEndpointsAnswerValidHTTPRequestsAndInvalidOnesGet4xx(
+  @Test(arguments: reactorKinds) func healthVersionAndMetricsAreServedOverHTTPAndInvalidRequestsGet4xx(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind)
@@ -49,7 +49,7 @@ import Testing
     #expect(statusLine(try ask(server, "GET /health HTTP/1.1\r\nHost")).contains("408"))
   }
 
-  @Test func nonCanonicalPathsAreRedirected() throws {
+  @Test func httpPathsWithDoubleSlashesOrDotSegmentsAreRedirectedToTheCleanPath() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let paths = [

@@ -36,7 +36,7 @@ extension RunningNode {
     _ = try running.delete([3], [9])
   }
 
-  @Test func hashKVHashesAvailableRevisionsAndRejectsOthers() throws {
+  @Test func hashKVHashesRetainedRevisionsAndRejectsCompactedOrFutureOnes() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)
     try fill(running, 200)

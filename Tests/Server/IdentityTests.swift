@@ -37,7 +37,9 @@ import Testing
 
   private func remove(_ path: String) throws { try FileManager.default.removeItem(atPath: path) }
 
-  @Test(arguments: [false, true]) func aMissingDatabaseOrWALPreventsTheStart(isFirstRelease: Bool) throws {
+  @Test(arguments: [false, true]) func aMemberRefusesToRestartIfItsDatabaseFileOrWALIsMissing(isFirstRelease: Bool)
+    throws
+  {
     let directory = try TemporaryDirectory()
     let path = directory.path + "/store"
     if isFirstRelease { try prepare(path) }
@@ -65,7 +67,7 @@ import Testing
     }
   }
 
-  @Test func theClusterAndMemberIDFileInItsOldestFormatIsUpgradedAtStartWithTheSameIDs() throws {
+  @Test func startupUpgradesAnOldFormatIdentityFileAndKeepsTheClusterAndMemberIDs() throws {
     let directory = try TemporaryDirectory()
     try prepare(directory.path)
     let running = try RunningNode(directory.path)

@@ -124,7 +124,9 @@ import Testing
   }
 
   /// The merged messages equal the Range response. Each frame is a complete message, and only the last ends the stream.
-  @Test(arguments: NativeFrontendTests.kinds) func mergedRangeStreamMessagesEqualTheRangeResponse(_ kind: ReactorKind)
+  @Test(arguments: NativeFrontendTests.kinds) func theMessagesOfARangeStreamTogetherEqualTheUnaryRangeResponse(
+    _ kind: ReactorKind
+  )
     throws
   {
     let server = try RunningServer(kind)
@@ -198,7 +200,7 @@ import Testing
   }
 
   /// Events that occur while the response is being sent follow it, and never interrupt it. The stream then continues.
-  @Test(arguments: NativeFrontendTests.kinds) func watchEventsAreSentOnlyAfterALargeResponseInFlightCompletes(
+  @Test(arguments: NativeFrontendTests.kinds) func watchEventsWaitForALargeRangeResponseBeingSentOnTheSameConnection(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 10_000 }
@@ -265,7 +267,9 @@ import Testing
     #expect(try socket.isAtEnd())
   }
 
-  @Test(arguments: [false, true]) func aRangeWhoseConnectionClosesCountsAsCancelled(_ isHTTP: Bool) throws {
+  @Test(arguments: [false, true]) func aRangeWhoseConnectionClosesMidResponseIsCountedAsCancelledInTheMetrics(
+    _ isHTTP: Bool
+  ) throws {
     let server = try RunningServer(.auto, reactors: 1)
     defer { server.stop() }
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(30))

@@ -15,7 +15,7 @@ struct LeaseCheckpointTests {
     return Leases(table, options, now_ns: 0)
   }
 
-  @Test func remainingLeaseTTLsAreProposedInBatchesEachOnlyAfterThePreviousOneIsApplied() {
+  @Test func theNextBatchOfLeaseCheckpointsIsProposedOnlyAfterThePreviousOneIsApplied() {
     var (leases, seen) = (leases(5_500), Set<Int64>())
     while let part = leases.nextCheckpoint(now_ns: due_ns) {
       let (early, wake_ns) = (leases.nextCheckpoint(now_ns: due_ns), leases.nextDeadline_ns(isLeading: true))
@@ -27,7 +27,7 @@ struct LeaseCheckpointTests {
     #expect(seen.count == 5_500)
   }
 
-  @Test func aProposalOfRemainingLeaseTTLsThatIsNeverAppliedDelaysTheNextByTheRequestTimeout() {
+  @Test func anUnappliedLeaseCheckpointProposalDelaysTheNextOneOnlyUntilTheRequestTimeout() {
     var leases = leases(3_000)
     let times_ns = [0, options.requestTimeout_ns - 1, options.requestTimeout_ns]
     let proposed = times_ns.map { leases.nextCheckpoint(now_ns: due_ns + $0) != nil }

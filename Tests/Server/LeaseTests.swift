@@ -253,7 +253,7 @@ extension RunningNode {
   }
 
   /// The table has several pages, and the revocations move leases between them.
-  @Test func aCopyOfTheLeaseListKeepsItsContentsAndExpiryOrderWhenLeasesAreLaterRevokedOrRenewed() {
+  @Test func aCopyOfTheLeaseExpiryListIsUnaffectedByLaterRevocationsAndRenewals() {
     var table = LeaseTable()
     for id in Int64(1)...1_024 { table.grant(id, ttl: 2_000 - id, now_ns: 0) }
     let before = table.expiries

@@ -104,7 +104,9 @@ import Testing
 
   /// Gets of several connections are batched too. A split or pipelined request on one connection does not affect the
   /// others.
-  @Test(arguments: kinds) func concurrentGetsOfManyConnectionsReturnTheSameResponsesAsSingleGets(_ kind: ReactorKind)
+  @Test(arguments: kinds) func getsBatchedAcrossConnectionsReturnTheSameResponsesAsGetsSentOneAtATime(
+    _ kind: ReactorKind
+  )
     throws
   {
     var generator = SeededGenerator(1)
@@ -147,7 +149,7 @@ import Testing
   }
 
   /// An invalid frame may follow a get. The get's response precedes the error.
-  @Test func getsBeforeAMalformedFrameAreServed() throws {
+  @Test func getsPipelinedBeforeAMalformedFrameAreAnsweredBeforeTheProtocolError() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     let socket = try greeted(server)
@@ -234,7 +236,9 @@ import Testing
 
   /// Random bytes after a valid preface get a response or an error. The server does not crash, and serves other
   /// clients.
-  @Test(arguments: kinds, seeds(2)) func randomBytesDoNotStopTheServer(_ kind: ReactorKind, seed: UInt64) throws {
+  @Test(arguments: kinds, seeds(2)) func theServerKeepsServingAfterReceivingRandomBytesOnNativeProtocolConnections(
+    _ kind: ReactorKind, seed: UInt64
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     var random = SeededGenerator(seed)

@@ -132,7 +132,7 @@ import Testing
 
   /// The WAL cannot get another segment. Writes are rejected with etcd's error, and reads continue. Once space is free,
   /// every accepted write is present.
-  @Test func aFullDiskRejectsWritesUntilSpaceIsFreed() throws {
+  @Test func aNodeWithAFullWALDiskRejectsWritesUntilSpaceIsFreedAndLosesNoAcceptedWrite() throws {
     let directory = try TemporaryDirectory()
     let disk = FaultSwitch()
     let adjust: (inout NodeOptions) -> Void = { options in

@@ -183,7 +183,7 @@ import Testing
     again.node.stop()
   }
 
-  @Test func requestsAreValidatedBeforeTheyAreProposed() throws {
+  @Test func malformedOversizedOrEmptyKeyWritesAreRejectedWithoutReachingTheRaftLog() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) {
       $0.requestLimit = 10_000

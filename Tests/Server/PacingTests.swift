@@ -19,7 +19,7 @@ struct PacingTests {
     #expect(!idle && schedule.deadline_ns == 87 * second)
   }
 
-  @Test func theWriteVolumeThatTriggersACheckpointIsReducedByTheBytesAppliedDuringTheLastOne() {
+  @Test func bytesAppliedDuringACheckpointLowerTheThresholdThatTriggersTheNextOne() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     schedule.applied(entries: 1, bytes: 64 << 20)
     let begun = schedule.begin(now_ns: 1)
@@ -31,7 +31,7 @@ struct PacingTests {
     #expect(schedule.isFull)
   }
 
-  @Test func aCheckpointIsThrottledDuringWritesUnlessBehindSchedule() {
+  @Test func aCheckpointPausesLongerDuringClientWritesAndNotAtAllWhenBehindSchedule() {
     var schedule = CheckpointSchedule(CheckpointOptions(), now_ns: 0)
     func pause_ms(after step_ms: UInt64, at now_s: UInt64) -> UInt64 {
       schedule.pause_ns(afterStep_ns: step_ms * 1_000_000, now_ns: now_s * second) / 1_000_000
@@ -54,7 +54,7 @@ struct PacingTests {
     return rows
   }
 
-  @Test func underALightWriteLoadCompactionRunsInSmallBatchesWithPausesAndThrottlesNoCommit() {
+  @Test func underLightWriteLoadCompactionRunsInSmallPacedBatchesAndNeverFallsBehind() {
     var pace = RemovalPace(rowsMax: 1000)
     for _ in 0..<10 {
       pace.noteCommit(addedRows: 3)
@@ -65,7 +65,7 @@ struct PacingTests {
   }
 
   @Test(arguments: [1, 450, 100_000], [1, 1000])
-  func compactionIsPacedToRemoveTwoOldRevisionsForEachOneThatACommitOfAnySizeAdds(
+  func compactionIsPacedToRemoveTwoOldRevisionsPerNewRevision(
     added: Int, rowsMax: Int
   ) {
     var (pace, removed) = (RemovalPace(rowsMax: rowsMax), 0)
@@ -76,7 +76,7 @@ struct PacingTests {
     }
   }
 
-  @Test func aFailedCompactionBatchStopsThrottlingCommitsAndPostponesTheNextBatch() {
+  @Test func postponingCompactionRemovalSetsItsNextDueTimeAndStopsThrottlingCommits() {
     var pace = RemovalPace(rowsMax: 1000)
     pace.noteCommit(addedRows: 100_000)
     #expect(pace.isBehind && pace.rows == 1000)

@@ -40,7 +40,7 @@ struct RangeQueueTests {
     }
   }
 
-  @Test mutating func rangesThatScanManyKeysHaveAConcurrencyLimitSeparateFromRangesWithLargeResponses() {
+  @Test mutating func rangeScansAndLargeRangeResponsesHaveSeparateConcurrencyLimits() {
     fillSlots()
     submit(Request(1))
     let scans = (0..<RangeLimits.scanSlots).map { Request(2 + $0) }
@@ -52,7 +52,7 @@ struct RangeQueueTests {
     #expect(queue.hasNext)
   }
 
-  @Test(arguments: [false, true]) mutating func oneConnectionCannotTakeAllConcurrencySlotsForLargeRanges(
+  @Test(arguments: [false, true]) mutating func oneConnectionCannotTakeAllTheSlotsForConcurrentLargeRangeReads(
     isMultiplexed: Bool
   ) {
     for _ in 0..<100 { submit(Request(1, isMultiplexed: isMultiplexed)) }
@@ -82,7 +82,7 @@ struct RangeQueueTests {
     return progress.hasStopped
   }
 
-  @Test func aLargeRangeResponseTimesOutAsUnreadOnceItsClientAcknowledgesNoByteForTwoSeconds() {
+  @Test func aLargeRangeResponseCountsAsStalledOnlyWhileItsClientAcknowledgesNoSentBytes() {
     #expect(!hasStopped(afterChecks: 9) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(hasStopped(afterChecks: 10) { .init(isOffering: true, written: 900 + $0, acknowledged: 5) })
     #expect(!hasStopped(afterChecks: 99) { .init(isOffering: true, written: 900, acknowledged: $0 / 10) })

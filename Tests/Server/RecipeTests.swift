@@ -122,7 +122,7 @@ private func unknown(_ text: String) -> NodeResponse {
     server.stop()
   }
 
-  @Test func aLockOrElectionCampaignRequestWithoutALeaseAttachesItsKeyToANewLease() throws {
+  @Test func aLockOrCampaignRequestWithoutALeaseGetsANewLeaseForItsKey() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let won = try caller.lock("z", 0)
@@ -140,7 +140,7 @@ private func unknown(_ text: String) -> NodeResponse {
     server.stop()
   }
 
-  @Test func lockAndElectionErrorsMatchEtcds() throws {
+  @Test func lockAndElectionCallsWithABadLeaseKeyOrLeaderFailWithEtcdsErrorMessages() throws {
     let server = try RunningServer(.auto)
     let caller = try Caller(server)
     let missing = unknown("etcdserver: requested lease not found")
@@ -173,7 +173,7 @@ private func unknown(_ text: String) -> NodeResponse {
     server.stop()
   }
 
-  @Test func anObserverSeesEveryCampaignProclamationAndNewLeader() throws {
+  @Test func anElectionObserverReceivesEachNewLeaderAndEachChangeOfTheLeadersValueInOrder() throws {
     let server = try RunningServer(.auto)
     let (caller, candidate, watcher) = (try Caller(server), try Caller(server), try Caller(server))
     let leases = [try caller.grant(), try candidate.grant()]
@@ -263,7 +263,7 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// Two calls of one session share a key, which stays until the last of them leaves.
-  @Test func aLockKeySharedByTwoCallsSurvivesOneCancellation() throws {
+  @Test func cancellingOneOfTwoLockCallsWithTheSameLeaseKeepsTheirSharedKeyForTheOther() throws {
     let server = try RunningServer(.auto)
     let (owner, first, second) = (try Caller(server), try Caller(server), try Caller(server))
     let (lease, shared) = (try owner.grant(), try owner.grant())
@@ -282,7 +282,7 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// A waiter whose session ends fails immediately, and the later waiters move up.
-  @Test func aWaiterFailsWhenItsLeaseExpiresOrIsRevoked() throws {
+  @Test func aWaitingLockOrCampaignCallFailsWhenItsLeaseExpiresOrIsRevoked() throws {
     let server = try RunningServer(.auto) {
       $0.consensus.leases.ttlMin = 1
       $0.consensus.leases.tick_ms = 50
@@ -354,7 +354,7 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// An observer that does not read is sent only its budget, and the rest later. It never misses the last value.
-  @Test func aSlowObserverIsThrottledAndMissesNoValue() throws {
+  @Test func aSlowElectionObserverIsThrottledButReceivesEveryProclaimedValueInOrder() throws {
     let server = try RunningServer(.auto)
     let (caller, slow) = (try Caller(server), try Caller(server))
     let leader = try caller.campaign("e", try caller.grant(), "v").leader
@@ -377,7 +377,7 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// An election over a large part of the store would block all others.
-  @Test func observingAnElectionWithTooManyCandidateKeysFailsWithoutBlockingOtherLocks() throws {
+  @Test func observingAnElectionWithTooManyCandidatesFailsAndLocksStillWork() throws {
     let server = try RunningServer(.auto) { $0.reads.inlineRecords = 50 }
     let caller = try Caller(server)
     for i in 0..<101 { #expect(try caller.call(.put, putBody("e/\(i)", [1])).status == .ok) }
@@ -404,7 +404,7 @@ private func unknown(_ text: String) -> NodeResponse {
     #expect(Date().timeIntervalSince(begun) < 60, "the stop waited for locks")
   }
 
-  @Test func aOneMemberClusterAppliesValidMembershipChangesAndRejectsInvalidOnesWithEtcdsErrors() throws {
+  @Test func aOneMemberClusterAddsAndRemovesALearnerButRejectsUnknownIDsBadURLsAndSelfRemoval() throws {
     let server = try RunningServer(.auto) {
       $0.member.name = "solo"
       $0.cluster.name = "solo"

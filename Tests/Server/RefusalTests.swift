@@ -56,7 +56,7 @@ import Testing
   /// The next response frame, or nil if the connection ends, even within a frame.
   private func frame(_ socket: PlainSocket) -> (header: FrameHeader, body: [UInt8])? { try? socket.frame() }
 
-  @Test(arguments: kinds) func outOfMemoryForOneNativeProtocolResponseFailsOnlyThatRequestNotOthersOnItsConnection(
+  @Test(arguments: kinds) func runningOutOfMemoryForANativeProtocolResponseFailsOnlyThatRequest(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind)
@@ -83,7 +83,9 @@ import Testing
     #expect(try socket.frame().header.code == .ok)
   }
 
-  @Test(arguments: kinds) func outOfMemoryFailsOnlyTheLargeGRPCResponse(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func aGRPCCallWhoseResponseCannotBeAllocatedFailsWithoutAffectingOtherCalls(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind)
     defer { server.stop() }
     try fill(server)
@@ -109,7 +111,9 @@ import Testing
     #expect(try client.call(GRPCPath.range, rangeBody("a")).status == .ok)
   }
 
-  @Test(arguments: kinds) func outOfMemoryEndsAChunkedResponseAndReleasesItsReader(_ kind: ReactorKind) throws {
+  @Test(arguments: kinds) func runningOutOfMemoryDuringALargeRangeAbortsTheResponseAndReleasesItsReadSnapshot(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     try fill(server)

@@ -76,7 +76,7 @@ import Testing
   }
 
   /// A download can resume at any offset, on a new connection, any number of times.
-  @Test func aSnapshotDownloadResumesFromAnyOffset() throws {
+  @Test func anInterruptedBackupDownloadResumesFromAnyOffsetAndYieldsAValidFile() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     _ = try fill(server, 150)
@@ -127,7 +127,7 @@ import Testing
     }
   }
 
-  @Test func aSnapshotDownloadBeyondTheConcurrencyLimitIsRejectedUnlessAnIdleOneCanBeEvicted() throws {
+  @Test func aSnapshotFileDownloadOverTheConcurrencyLimitEvictsAnIdleDownloadOrIsRejected() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     _ = try fill(server, 5)
@@ -145,7 +145,7 @@ import Testing
   }
 
   /// The server throttles requests whose responses are unread. Other clients are unaffected.
-  @Test func unreadSnapshotResponsesDoNotBlockOtherClients() throws {
+  @Test func aClientThatStopsReadingItsBackupDownloadDoesNotBlockOtherClients() throws {
     let server = try RunningServer(.epoll)
     defer { server.stop() }
     _ = try fill(server, 200)

@@ -42,7 +42,7 @@ import Testing
     ]
   }
 
-  @Test func aStoreWithAnOutOfRangeRevisionOrLeaseTTLFailsStartupSnapshotVerificationAndRestore() throws {
+  @Test func anOutOfRangeRevisionOrLeaseTTLIsRejectedAtStartupAndBySnapshotVerifyAndRestore() throws {
     for (text, change) in damages() {
       let directory = try changedDirectory(change)
       let rejection = #expect(throws: RecoveryError.self) { _ = try RunningNode(directory.path) }
@@ -62,7 +62,7 @@ import Testing
     }
   }
 
-  @Test func anIntactStorePassesValidationAndRestoresFromItsSnapshot() throws {
+  @Test func aStoreWithValidRevisionsAndLeasesPassesValidationAndRestoresFromASnapshotFile() throws {
     let directory = try changedDirectory { _ in }
     let database = try Database.open(directory.path + "/member/db")
     #expect(StoreValidator.problem(of: database) == nil)

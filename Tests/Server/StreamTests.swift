@@ -62,7 +62,7 @@ import Testing
     server.stop()
   }
 
-  @Test func aMalformedMessageEndsOnlyItsOwnStream() throws {
+  @Test func aMalformedNativeWatchRequestEndsOnlyItsOwnStream() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     try socket.send(open(create("k"), 1) + open(create("k"), 2))

@@ -136,7 +136,7 @@ extension RunningNode {
 
   /// A transaction that scans many records gets its normal response from a thread that blocks no other request. Beyond
   /// the scan limit it is rejected.
-  @Test func aReadOnlyTxnThatScansManyKeysRunsOffTheReactorAndIsRejectedAboveTheScannedKeyLimit() throws {
+  @Test func aLongReadOnlyTxnRunsOffTheReactorAndOneOverTheScanLimitIsRejected() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path) { ($0.reads.inlineRecords, $0.reads.transactionRecords) = (50, 500) }
     defer { running.node.stop() }

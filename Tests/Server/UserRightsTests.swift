@@ -34,7 +34,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
 }
 
 @Suite struct UserRightsTests {
-  @Test func aTokenIsValidUntilItsPasswordChangesOrItsUserIsDeleted() throws {
+  @Test func anAuthTokenIsValidUntilItsUsersPasswordChangesOrTheUserIsDeleted() throws {
     let (server, root) = try guardedServer()
     defer { server.stop() }
     let anna = try UserSession(server)
@@ -301,7 +301,7 @@ extension RunningNode {
     #expect(JWTDates(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
   }
 
-  @Test func invalidJWTKeysAndMethodsAreRejected() {
+  @Test func loadingJWTKeysRejectsEmptyOrMalformedKeysAndUnsupportedSigningMethods() {
     for (method, key) in [("HS256", ""), ("RS256", "nonsense"), ("none", "x"), ("ES999", "x")] {
       #expect(throws: JWTKeys.Failure.self) {
         try JWTKeys(method: method, publicKey: nil, privateKey: Array(key.utf8), ttl_s: 60)

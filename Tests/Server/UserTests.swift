@@ -70,7 +70,7 @@ func rejection(_ error: StatusError) -> NodeResponse {
 }
 
 @Suite struct UserTests {
-  @Test func userAndRoleChangesAreValidatedAsInEtcd() throws {
+  @Test func userAndRoleRequestsRejectMissingDuplicateOrInvalidNamesAndInvalidPasswords() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let caller = try UserSession(server)

@@ -119,7 +119,7 @@ private final class V2Store {
       try store.get("/hello") == #"404 {"errorCode":100,"message":"Key not found","cause":"/hello","index":2}"#)
   }
 
-  @Test func invalidV2OperationsFailWithEtcdsErrorCodes() throws {
+  @Test func v2WritesToAWrongPathOrWithAFailedComparisonReturnEtcdsErrorCodesAndChangeNothing() throws {
     let store = try V2Store()
     try store.apply(.set, "/file", "1")
     try store.apply(.set, "/dir/key", "2")
@@ -147,7 +147,7 @@ private final class V2Store {
     #expect(try store.read { try store.store.v2Index($0) } == 2)
   }
 
-  @Test func directoriesAreListedWithoutHiddenNodes() throws {
+  @Test func aV2DirectoryListingOmitsHiddenKeysAndIncludesNestedKeysOnlyIfRecursive() throws {
     let store = try V2Store()
     for path in ["/d/b", "/d/a/deep", "/d/_hidden", "/dx"] { try store.apply(.set, path, "v") }
     let flat = try store.get("/d")
@@ -238,7 +238,7 @@ private final class V2Store {
     #expect(try ask(server, "GET", "/v2/keys/hello").contains(#""value":"x","modifiedIndex":2,"#))
   }
 
-  @Test func v2WatchersReceiveCurrentAndPastEvents() throws {
+  @Test func aV2WatchReceivesNewEventsAndReplaysPastOnesFromItsWaitIndex() throws {
     let server = try RunningServer(.auto) { $0.servesV2 = true }
     defer { server.stop() }
     func watch(_ target: String) throws -> PlainSocket {

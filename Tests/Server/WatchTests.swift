@@ -26,7 +26,7 @@ import Testing
 
   /// The watches of a closed stream are removed gradually. Between two events, the hub removes at most one turn's
   /// limit.
-  @Test func closingAStreamWithManyWatchesDoesNotBlockOthers() throws {
+  @Test func watchesOfAClosedStreamAreRemovedGraduallyWhileOtherStreamsStillGetEvents() throws {
     let (running, directory) = try start { $0.watch.removalsPerTurn = 0 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let (many, other) = (running.sink.streams.open(), running.sink.streams.open())
@@ -60,7 +60,7 @@ import Testing
   }
 
   /// Every read of past revisions creates an index, so its groups must be freed with it.
-  @Test func destroyingTheKeyToWatcherLookupTableFreesItsWatcherGroups() {
+  @Test func destroyingTheIndexOfWatchedKeysDoesNotLeakItsWatcherGroups() {
     let member = bytes("a").withUnsafeBytes { key in
       WatchMember(
         WatchInterest(
@@ -145,7 +145,7 @@ import Testing
   }
 
   /// The value before the compacted revision is omitted, although the hub still has it.
-  @Test func prevKVIsOmittedAtTheCompactedRevision() throws {
+  @Test func aWatchEventAtTheCompactedRevisionHasNoPrevKV() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -161,7 +161,7 @@ import Testing
     #expect(here.events.map { $0.prevKV?.value } == [nil, [2], [3], [4], [5]])
   }
 
-  @Test func invalidWatchRequestsAreRejected() throws {
+  @Test func aWatchWithAReversedRangeNegativeRevisionOrDuplicateIDIsRejected() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -286,7 +286,7 @@ import Testing
   /// A deletion exceeds the size of one read, and the client reads one message at a time. The stream stays within its
   /// budget, and receives the whole revision although it is compacted meanwhile. No response of another watch comes
   /// between the fragments.
-  @Test func fragmentsOfALargeRevisionAreSentAtTheClientsPace() throws {
+  @Test func aSlowWatcherGetsALargeRevisionInConsecutiveFragmentsWithBoundedBuffering() throws {
     let (running, directory) = try start {
       $0.watch.ringBytes = 4 << 10
       $0.watch.revisionBytes = 4 << 10

@@ -60,7 +60,7 @@ struct BackupTests {
   }
 
   /// A writer runs concurrently. Each backup holds exactly one state that the writer published.
-  @Test(arguments: seeds(2)) func besideAWriterEachBackupHoldsOneCommittedState(seed: UInt64) throws {
+  @Test(arguments: seeds(2)) func aBackupTakenDuringConcurrentWritesHoldsExactlyOneCommittedState(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     let isOver = Atomic<Bool>(false)
@@ -288,8 +288,8 @@ struct BackupTests {
     #expect(database.statistics.readers == 0)
   }
 
-  /// The copy has full pages and no free ones, and may have another page size.
-  @Test(arguments: seeds(2)) func aDefragmentedCopyHasTheSameContentsInPagesOver80PercentFull(seed: UInt64) throws {
+  /// The copy may have another page size.
+  @Test(arguments: seeds(2)) func defragmentingKeepsTheContentsAndFillsPagesToOver80Percent(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))
@@ -315,7 +315,7 @@ struct BackupTests {
 
   /// The features of the second file format: keys too long for a page, more than 48 trees, and the gap of a dropped
   /// tree.
-  @Test func longKeysAndManyNamedTreesSurviveBackupAndRestoreDefragmentationAndFileSalvage() throws {
+  @Test func longKeysAndManyTreesArePreservedByRestoringDefragmentingOrSalvagingADatabase() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     let bytes: [UInt8] = [1, 2]

@@ -16,7 +16,7 @@ struct FormatTests {
     return (reader.header, trees, reader.digest)
   }
 
-  @Test(arguments: seeds(6)) func aSnapshotReadsBackAsItWasWritten(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func aBackupFileReadsBackWithTheSameTreesAndEntriesAsItsDatabase(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"), pageSize: [512, 4096, 65536][Int(seed % 3)])
@@ -102,7 +102,7 @@ struct FormatTests {
   }
 
   /// Intact frames in the wrong places, which a simple checksum would not detect.
-  @Test func snapshotVerificationDetectsSwappedMissingAndDuplicateFramesAndThoseOfOtherSnapshots() throws {
+  @Test func verifyingASnapshotFileDetectsSwappedMissingDuplicatedAndForeignFrames() throws {
     let directory = try TemporaryDirectory()
     let database = try openDatabase(directory.file("db"))
     defer { database.close() }
@@ -140,7 +140,9 @@ struct FormatTests {
         == .damaged(.digest, offset: UInt64(pieces.dropLast().reduce(0) { $0 + $1.count })))
   }
 
-  @Test(arguments: seeds(100)) func aCorruptHeaderWithAValidChecksumIsDetected(seed: UInt64) throws {
+  @Test(arguments: seeds(100)) func verifyingASnapshotFileDetectsACorruptHeaderEvenWithAValidChecksum(seed: UInt64)
+    throws
+  {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     var bytes = try small(directory)
@@ -192,7 +194,7 @@ struct FormatTests {
   }
 
   /// Invalid records with valid checksums, which only a forged file has.
-  @Test func invalidRecordsWithValidChecksumsAreDetected() throws {
+  @Test func backupVerificationRejectsMalformedRecordsEvenIfTheirChecksumsAreValid() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("forged")
     var header = SnapshotHeader()
@@ -226,7 +228,7 @@ struct FormatTests {
     #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
   }
 
-  @Test func theSnapshotReaderDistinguishesANonSnapshotAMissingFileAndANewerFormatVersion() throws {
+  @Test func aNonSnapshotFileAMissingFileAndANewerSnapshotFormatEachGiveTheirOwnError() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("file")
     #expect(try verify([], path) == .notASnapshot(path: path))
@@ -240,7 +242,7 @@ struct FormatTests {
   }
 
   /// The stream resumes from any byte as if it had never stopped.
-  @Test(arguments: seeds(4)) func aSnapshotStreamYieldsTheSameBytesAfterSeekingToAnyOffset(seed: UInt64) throws {
+  @Test(arguments: seeds(4)) func aBackupStreamYieldsTheSameBytesAfterASeekAsInASequentialRead(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))

@@ -7,7 +7,7 @@ import Testing
 @testable import NeedletailSnapshot
 
 struct SalvageTests {
-  @Test(arguments: seeds(4)) func recoveryFromACorruptDatabaseFileSavesEveryEntryThatItDoesNotReportLost(seed: UInt64)
+  @Test(arguments: seeds(4)) func salvagingACorruptDatabaseFileEitherSavesEachEntryOrCountsItAsLost(seed: UInt64)
     throws
   {
     let directory = try TemporaryDirectory()

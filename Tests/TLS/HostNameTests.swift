@@ -19,11 +19,13 @@ import Testing
     ("10.0.0.1", "10.0.0.1", true), ("::ffff:10.0.0.1", "10.0.0.1", true), ("0:0::1", "::1", true),
     ("[::1]", "::1", true), ("10.0.0.2", "10.0.0.1", false), ("10.0.0.1.", "10.0.0.1", false),
   ])
-  func ipAddressesAreComparedByValue(_ host: String, _ address: String, _ isMatch: Bool) {
+  func aCertificatesIPAddressMatchesEquivalentSpellingsOfThatAddressOnly(
+    _ host: String, _ address: String, _ isMatch: Bool
+  ) {
     #expect(HostName.matches(host, anyOf: [CertificateHost(address, isAddress: true)]) == isMatch)
   }
 
-  @Test func serverNameIndicationOmitsAddressesAndTheTrailingDot() {
+  @Test func serverNameIndicationOmitsIPAddressesAndStripsAHostNamesTrailingDot() {
     #expect(["m.test", "m.test."].map(HostName.indication) == ["m.test", "m.test"])
     #expect(["10.0.0.1", "10.0.0.1.", "::1", ".", ""].compactMap(HostName.indication).isEmpty)
   }

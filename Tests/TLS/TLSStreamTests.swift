@@ -143,7 +143,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     }
   }
 
-  @Test func revokedCertificatesAndDisallowedNamesAreRejected() throws {
+  @Test func aClientCertificateIsRejectedIfRevokedOrItsNameIsNotAllowed() throws {
     func rejection(_ name: String, _ adjust: (inout TLSOptions) throws -> Void) throws -> (String?, String?) {
       let server = try makeServer {
         $0.trusted = try file("ca.pem")
@@ -184,7 +184,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(pair.client.isOpen)
   }
 
-  @Test func aHandshakeFailsWithoutACommonVersionCipherOrProtocol() throws {
+  @Test func aTLSHandshakeFailsWithoutACommonVersionCipherSuiteOrALPNProtocol() throws {
     func rejection(
       _ client: TLSPolicy, _ server: TLSPolicy, offers: [String] = ["h2"]
     ) throws -> (String?, String?) {
@@ -205,7 +205,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(try rejection(try makeClient(), try makeServer(), offers: []) == (nil, nil))
   }
 
-  @Test func corruptHandshakeBytesFailWithoutATrap() throws {
+  @Test func corruptBytesInAClientsTLSHandshakeCauseAnErrorInTheServerAndNoCrash() throws {
     var random = SeededGenerator(5)
     let (client, server) = (
       try makeClient("alice"),
@@ -287,7 +287,7 @@ private func isStill(_ endpoint: TLSEndpoint) -> Bool { if case nil = endpoint.l
     #expect(endpoint.policy !== first)
   }
 
-  @Test func selfSignedCertificatesAreReusedAndCoverTheirHosts() throws {
+  @Test func autoTLSReusesItsSelfSignedCertificateWhichIsValidOnlyForTheGivenHosts() throws {
     let folder = try TemporaryDirectory()
     func files(years: Int = 1) throws -> TLSPolicy {
       let made = try SelfSigned.files(

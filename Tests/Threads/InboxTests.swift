@@ -91,7 +91,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
     #expect(inbox.takeAll() == [])
   }
 
-  @Test func twoWakeUpsSentBeforeAThreadWaitsOnItsInboxEndOnlyItsFirstWait() {
+  @Test func twoPendingWakeUpsEndOnlyOneWaitOnAnInbox() {
     let inbox = Inbox<Int>()
     inbox.wake()
     inbox.wake()

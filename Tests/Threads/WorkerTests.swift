@@ -37,7 +37,7 @@ import Testing
     #expect(taken.withLock { $0 } == Array(0..<10))
   }
 
-  @Test func stoppingAWorkerInterruptsItsPause() throws {
+  @Test func stoppingAWorkerThreadEndsItsTimedSleepEarly() throws {
     let worker = Worker<Never>("pausing")
     let wasLong = Guarded(true)
     try worker.start {

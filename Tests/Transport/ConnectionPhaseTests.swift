@@ -14,7 +14,7 @@ import Testing
     #expect(errors.contains("a connection can't go \(step)"))
   }
 
-  @Test func repeatedHandshakeAndShutdownEventsNeverReturnAConnectionToAnEarlierState() {
+  @Test func repeatedOrLateLifecycleEventsNeverMoveAConnectionBackToAnEarlierPhase() {
     var connection = Self.connection()
     #expect(connection.phase == .greeting && !connection.isFinishing)
     connection.greet()
@@ -35,7 +35,7 @@ import Testing
   }
 
   /// Every phase can reach `dead`, and none can return to an earlier phase.
-  @Test func theConnectionStateMachineAllowsNoBackwardTransitionAndClosingFromAnyOpenState() throws {
+  @Test func aConnectionNeverReturnsToAnEarlierStateAndCanCloseFromAnyState() throws {
     let phases = ConnectionPhase.allCases
     for (place, phase) in phases.enumerated() {
       for earlier in phases[...place] { #expect(!phase.mayBecome(earlier), "\(phase) to \(earlier)") }
@@ -44,7 +44,7 @@ import Testing
     #expect(!ConnectionPhase.greeting.mayBecome(.lingering) && !ConnectionPhase.serving.mayBecome(.lingering))
   }
 
-  @Test func replacingAConnectionsProtocolStateWithOneOfTheSameProtocolKeepsItOpen() {
+  @Test func aConnectionStaysOpenWhenItsNativeProtocolStateIsReplaced() {
     let kept = UnsafeMutableRawPointer(bitPattern: 64)
     func speaksNative(_ connection: ReactorConnection) -> Bool {
       if case .native(let found) = connection.payload { found == kept } else { false }

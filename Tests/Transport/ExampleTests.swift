@@ -4,7 +4,7 @@ import NeedletailTransport
 import Testing
 
 @Suite struct ExampleTests {
-  @Test func aPutExchangeEncodesToTheBytesInTheProtocolDocumentation() {
+  @Test func aNativeProtocolPutAndItsResponseEncodeToTheDocumentedBytes() {
     var client = OutBuffer()
     defer { client.free() }
     Preface.append(to: &client)

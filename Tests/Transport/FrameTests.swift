@@ -63,7 +63,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
         + Array(48...54) + Array(64...80))
   }
 
-  @Test func theParserReturnsCompleteFramesAndLeavesTheRest() throws {
+  @Test func theFrameParserReturnsCompleteFramesAndLeavesAPartialFrameUnconsumed() throws {
     let bytes = frame([1, 2, 3], stream: 1) + frame([], stream: 2) + frame([9], stream: 3).dropLast()
     let (frames, left, wanted) = try parse(bytes, side: .server)
     #expect(frames.map(\.0.stream) == [1, 2])
@@ -81,7 +81,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func anOversizedBodyIsRejectedFromItsHeader() throws {
+  @Test func aFrameWhoseHeaderDeclaresAnOversizedBodyIsRejectedBeforeTheBodyArrives() throws {
     let header = Array(frame([UInt8](repeating: 0, count: 101))[..<16])
     #expect(throws: FrameError.bodyTooLarge(length: 101, limit: 100)) {
       try parse(header, side: .server, limit: 100)
@@ -93,7 +93,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(FrameError.bodyTooLarge(length: 1, limit: 0).code == .resourceExhausted)
   }
 
-  @Test func theFrameParserRejectsClientResponsesServerRequestsUnknownFlagsAndStreamZeroRequests() throws {
+  @Test func theFrameParserRejectsAWrongDirectionUnknownFlagsAndRequestsOnStreamZero() throws {
     let response = frame([], flags: FrameFlags.response)
     let request = frame([])
     #expect(throws: FrameError.responseFromClient) { try parse(response, side: .server) }
@@ -106,7 +106,9 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(try parse(frame([], method: 999), side: .server).frames.first?.0.method == nil)
   }
 
-  @Test(arguments: seeds(3)) func theFrameParserAgreesWithAReferenceValidatorOnRandomBytesAndLosesNone(seed: UInt64) {
+  @Test(arguments: seeds(3)) func theNativeFrameParserRejectsRandomInputOnlyIfInvalidAndAccountsForEveryByte(
+    seed: UInt64
+  ) {
     var generator = SeededGenerator(seed)
     for _ in 0..<20_000 {
       var bytes = (0..<Int.random(in: 0...80, using: &generator)).map { _ in
@@ -159,7 +161,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     #expect(body == Array("no".utf8))
   }
 
-  @Test func theBinaryProtocolsPrefaceIsDistinguishedFromHTTPAndFromAnIncompletePreface() {
+  @Test func theNativeProtocolPrefaceMatcherRejectsHTTPAndWaitsForAnIncompletePreface() {
     var out = OutBuffer()
     defer { out.free() }
     Preface.append(to: &out)
@@ -176,7 +178,7 @@ private func fault(_ bytes: [UInt8], limit: Int = 1 << 20) -> FrameError? {
     }
   }
 
-  @Test func theServersHandshakeFrameRoundTripsWithStreamIDZero() throws {
+  @Test func theNativeProtocolServerHelloIsSentOnStreamZeroAndDecodesUnchanged() throws {
     var out = OutBuffer()
     defer { out.free() }
     var hello = Hello()

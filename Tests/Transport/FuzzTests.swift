@@ -108,7 +108,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
   }
 
   /// Decoded as its own type, a truncated message is either valid or fails with `truncated`.
-  @Test(arguments: seeds(3)) func truncatedIsTheOnlyErrorFromDecodingAMessageThatIsCutShort(seed: UInt64) {
+  @Test(arguments: seeds(3)) func decodingATruncatedProtobufMessageEitherSucceedsOrFailsAsTruncated(seed: UInt64) {
     var generator = SeededGenerator(seed)
     let messages = FuzzTests.sampleMessages(&generator)
     for (index, message) in messages.enumerated() {
@@ -150,7 +150,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     #expect(accepted > 100 && rejected > 100)
   }
 
-  @Test(arguments: seeds(3)) func randomBytesNeverTrapADecoder(seed: UInt64) {
+  @Test(arguments: seeds(3)) func protobufDecodersNeverCrashOnRandomBytes(seed: UInt64) {
     var generator = SeededGenerator(seed)
     for _ in 0..<5_000 {
       let bytes = randomBytes(Int.random(in: 0...64, using: &generator), &generator)
@@ -158,7 +158,7 @@ private func randomInt64(_ generator: inout SeededGenerator) -> Int64 {
     }
   }
 
-  @Test(arguments: seeds(3)) func randomRangeResponsesRoundTrip(seed: UInt64) throws {
+  @Test(arguments: seeds(3)) func randomRangeResponsesSurviveProtobufEncodingAndDecodingUnchanged(seed: UInt64) throws {
     var generator = SeededGenerator(seed)
     for _ in 0..<500 {
       var response = RangeResponse()

@@ -235,7 +235,7 @@ private struct Script {
   }
 
   @Test(arguments: seeds(400))
-  func theHTTP2ServerAgreesWithNghttp2OnCompletedRequestsAndConnectionErrorsForRandomFrames(seed: UInt64) throws {
+  func theHTTP2ServerAcceptsAndRejectsTheSameRandomFramesAsNghttp2(seed: UInt64) throws {
     var script = Script(seed: seed)
     let rig = try HTTP2Rig(limits)
     let other = NghttpServer(limits)

@@ -24,7 +24,7 @@ struct HTTP2PreviewTests {
     #expect(preview(window + ping + headers + data([1, 2, 3])) == [1, 2, 3])
   }
 
-  @Test func theGRPCRequestLookaheadIgnoresPartialPipelinedPaddedAndCompressedRequests() {
+  @Test func peekingAtAGRPCRequestYieldsNothingIfItIsPartialPipelinedPaddedOrCompressed() {
     let request = headers + data([1, 2, 3])
     for count in 0..<request.count { #expect(preview(Array(request[..<count])) == nil) }
     #expect(preview(request + request) == nil)

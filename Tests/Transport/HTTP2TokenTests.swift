@@ -43,14 +43,14 @@ import Testing
     #expect(try tokens(blocks) == ["a", "a", "a", "b", "b", "a", "", ""])
   }
 
-  @Test func theTokenHeaderTakesPrecedenceOverAuthorization() throws {
+  @Test func theAuthTokenIsTakenFromTheTokenHeaderInPreferenceToTheAuthorizationHeader() throws {
     let (own, others) = (literal("token", "own"), literal("authorization", "other"))
     #expect(try tokens([plain + own + others, plain + others + own, plain + others]) == ["own", "own", "other"])
     #expect(try tokens([plain + own + literal("token", "second"), plain + others + others]) == ["own", "other"])
   }
 
   /// Trailers do not authenticate a call.
-  @Test func aTokenInTrailersIsIgnored() throws {
+  @Test func anAuthTokenInHTTP2TrailersIsIgnored() throws {
     let rig = try HTTP2Rig()
     rig.pool.pointee.keepsTokens = true
     let frames = [

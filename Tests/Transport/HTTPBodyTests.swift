@@ -32,7 +32,7 @@ private func read(
 }
 
 @Suite struct HTTPBodyTests {
-  @Test func aBodyIsReassembledFromPartsOfAnySize() {
+  @Test func chunkedAndFixedLengthHTTPBodiesAreReassembledHoweverTheInputIsSplit() {
     let chunked = "4\r\nWiki\r\n6;name=\"x\"\r\npedia \r\nE\r\nin \r\n\r\nchunks.\r\n0\r\nX-Field: y\r\n\r\nGET /"
     for parts in 1...chunked.utf8.count {
       let result = read(chunked, .chunked, parts: parts)
@@ -44,7 +44,7 @@ private func read(
     #expect(read("x", .none, parts: 1).taken == 0 && read("x", .bytes(0), parts: 1).isComplete)
   }
 
-  @Test func malformedAndOversizedChunksAreRejected() {
+  @Test func theChunkedBodyParserRejectsMalformedChunksAndOversizedExtensionsOrTrailers() {
     for text in ["\r\n", "x\r\n", "-1\r\n", "3\r\nabcd\r\n", "fffffffffffffffff\r\n", "3 x\r\n", "3\nabc"] {
       #expect(read(text, .chunked, parts: 3).failure == .malformed, "\(text)")
     }

@@ -44,7 +44,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
 }
 
 @Suite struct JSONTests {
-  @Test func everyJSONSpellingOfARequestGivesTheSameProtobuf() {
+  @Test func equivalentJSONFormsOfARequestConvertToTheSameProtobuf() {
     let plain: [UInt8] = [0x0a, 3, 0x66, 0x6f, 0x6f, 0x12, 1, 0, 0x18, 5, 0x28, 2]
     for text in [
       #"{"key":"Zm9v","range_end":"AA==","limit":"5","sort_order":"DESCEND"}"#,
@@ -68,7 +68,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
   }
 
   /// The exact messages of Debian's etcd 3.4.23.
-  @Test func invalidJSONGivesGosErrorMessages() {
+  @Test func invalidJSONRequestsAreRejectedWithEtcdsExactErrorMessages() {
     for (text, words) in [
       (#"{"key":"Zm9v""#, "unexpected EOF"), (#"{"key":"Zm9"#, "unexpected EOF"),
       (#"{"key":"Zm9"}"#, "illegal base64 data at input byte 0"),
@@ -106,7 +106,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(rejection(#"{"success":[null]}"#, "TxnRequest") != nil)
   }
 
-  @Test func jsonToProtobufConversionRejectsExcessiveNestingAndConvertsADeepTxnWithinTenSeconds() throws {
+  @Test func jsonConversionRejectsExcessiveNestingAndHandlesDeeplyNestedTxnsQuickly() throws {
     let deep = String(repeating: "[", count: 100_000)
     #expect(rejection(deep) == "exceeded max depth")
     // Transactions in each other with two MiB inside the innermost: time must not grow with depth times size.
@@ -118,7 +118,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(out.count > 3 << 19 && Date().timeIntervalSince(begun) < 10)
   }
 
-  @Test func responsesConvertToTheGatewaysJSON() {
+  @Test func protobufResponsesConvertToJSONWithBase64BytesQuotedInt64sAndEnumNames() {
     #expect(json([], "RangeResponse") == "{}")
     let header: [UInt8] = [0x0a, 4, 0x08, 7, 0x18, 9]
     let pair: [UInt8] = [0x12, 8, 0x0a, 1, 0x61, 0x10, 2, 0x2a, 1, 0xff]
@@ -152,7 +152,7 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
   }
 
   /// Random and corrupt texts give an error or a message, and never trap. An accepted message ends within the text.
-  @Test(arguments: seeds(3)) func mutatedJSONNeverTrapsTheConverter(seed: UInt64) {
+  @Test(arguments: seeds(3)) func malformedJSONNeverCrashesTheJSONToProtobufConverter(seed: UInt64) {
     var generator = SeededGenerator(seed)
     let samples = [
       #"{"compare":[{"key":"YQ==","target":"VALUE","value":"Yg=="}],"success":[{"request_range":{"key":"YQ=="}}]}"#,

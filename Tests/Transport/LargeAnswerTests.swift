@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct LargeAnswerTests {
   /// The body's memory is unreadable, so any attempt to copy it crashes.
-  @Test func anAsynchronousResponseOf2GiBIsReplacedByResourceExhaustedWithoutBeingCopied() throws {
+  @Test func a2GiBResponseSentToAReactorBecomesAResourceExhaustedErrorWithoutBeingCopied() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
     let size = FrameLimits.responseBodyBytes + 1

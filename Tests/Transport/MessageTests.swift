@@ -10,7 +10,7 @@ private let first = KeyValue(
 private let second = KeyValue(key: [0x62])
 
 @Suite struct MessageTests {
-  @Test func aFullRangeRequestMatchesGoldenBytes() throws {
+  @Test func aRangeRequestWithEveryFieldSetDecodesFromAndEncodesToGoldenBytes() throws {
     let golden = hex(
       "0a036100ff12016218ac0220ffffffffffffffffff0128023004380140014801500158800160808080808020"
         + "68ffffffffffffffff7f")
@@ -31,7 +31,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func aSingleKeyRangeRequestMatchesGoldenBytes() throws {
+  @Test func aSingleKeyRangeRequestDecodesFromAndEncodesToKnownProtobufBytes() throws {
     try withExactBytes(hex("0a03666f6f")) { bytes in
       let view = try RangeRequestView(bytes)
       #expect(view.key.array == Array("foo".utf8))
@@ -42,7 +42,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func aPutRequestMatchesGoldenBytes() throws {
+  @Test func aPutRequestDecodesFromKnownProtobufBytesAndEncodesBackToTheSameBytes() throws {
     let golden = hex(
       "0a8201" + String(repeating: "6b", count: 130) + "12017618808080808080808080012001" + "28013001")
     try withExactBytes(golden) { bytes in
@@ -57,7 +57,7 @@ private let second = KeyValue(key: [0x62])
     #expect(empty.key.isEmpty && empty.value.isEmpty && empty.encoded().isEmpty)
   }
 
-  @Test func aDeleteRangeRequestMatchesGoldenBytes() throws {
+  @Test func aDeleteRangeRequestDecodesFromAndEncodesToKnownProtobufBytes() throws {
     let golden = hex("0a016b1201001801")
     try withExactBytes(golden) { bytes in
       let view = try DeleteRangeRequestView(bytes)
@@ -68,7 +68,7 @@ private let second = KeyValue(key: [0x62])
     }
   }
 
-  @Test func aRangeResponseMatchesGoldenBytes() throws {
+  @Test func aRangeResponseDecodesFromAndEncodesToKnownProtobufBytes() throws {
     var response = RangeResponse()
     response.header = header
     response.kvs = [first, second]
@@ -98,7 +98,7 @@ private let second = KeyValue(key: [0x62])
     #expect(response.encoded() == golden)
   }
 
-  @Test func aPutResponseMatchesGoldenBytes() throws {
+  @Test func aPutResponseEncodesToAndDecodesFromItsGoldenProtobufBytes() throws {
     var response = PutResponse()
     response.header = header
     response.prevKV = first
@@ -118,7 +118,7 @@ private let second = KeyValue(key: [0x62])
     #expect(try withExactBytes(golden) { bytes throws(ProtoError) in try DeleteRangeResponse(bytes) } == response)
   }
 
-  @Test func aStatusResponseMatchesGoldenBytes() throws {
+  @Test func aStatusResponseEncodesToAndDecodesFromItsGoldenProtobufBytes() throws {
     var response = StatusResponse()
     response.header = header
     response.version = "0.1.0"
@@ -170,7 +170,7 @@ private let second = KeyValue(key: [0x62])
   }
 
   /// If a field occurs twice, the last value wins. Unknown fields of every wire type are skipped, including groups.
-  @Test func unknownFieldsAreSkippedAndTheLastDuplicateWins() throws {
+  @Test func theProtobufDecoderSkipsUnknownFieldsAndKeepsTheLastValueOfADuplicatedField() throws {
     let unknown = "f80101" + "f9010102030405060708" + "fa0103616263" + "fb01f8010bfc01" + "fd0101020304"
     let message = hex(unknown + "0a0161" + unknown + "0a026262" + unknown)
     let key = try withExactBytes(message) { bytes throws(ProtoError) in try RangeRequestView(bytes).key.array }

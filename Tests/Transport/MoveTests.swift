@@ -58,11 +58,14 @@ struct MoveTests {
     #expect(gaps == [nil, nil, nil, 800, nil, nil, nil, nil])
   }
 
-  @Test(arguments: [([800], 0), ([400, 400], 1), ([200, 200, 200, 200], 2), ([0, 700, 100], 1)])
-  func migratingConnectionsBetweenEventLoopsNeverIncreasesTheirLoadDifference(loads: [Int], moved: Int) {
+  @Test(arguments: [
+    ([800], [], 800), ([400, 400], [400], 0), ([200, 200, 200, 200], [200, 200], 0), ([0, 700, 100], [100], 600),
+  ])
+  func theBalancerMovesAConnectionOnlyIfThatNarrowsTheLoadGapBetweenReactors(loads: [Int], moved: [Int], remaining: Int)
+  {
     var gap = 800
-    #expect(loads.filter { Balancer.takes($0, from: &gap) }.count == moved)
-    #expect(abs(gap) <= 800)
+    #expect(loads.filter { Balancer.takes($0, from: &gap) } == moved)
+    #expect(gap == remaining)
   }
 
   @Test func busyPollingIsUsedOnlyWhileIdlePeriodsAreShort() {
@@ -81,7 +84,7 @@ struct MoveTests {
     #expect(waits == [500], "an idle reactor sleeps at once")
   }
 
-  @Test func theBufferPoolIsBoundedAndReusesMemory() {
+  @Test func theBufferPoolKeepsReturnedBuffersUpToItsByteLimitAndLendsThemAgain() {
     var pool = BufferPool()
     defer { pool.free() }
     var starts: [UnsafeMutableRawPointer?] = []

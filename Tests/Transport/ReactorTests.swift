@@ -43,7 +43,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aMalformedRequestGetsAnErrorBeforeTheClose(_ kind: ReactorKind) throws {
+  func aReactorDeliversItsHandlersErrorReplyBeforeClosingAConnectionWithUnreadInput(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -54,7 +54,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aHalfClosedConnectionGetsAllResponses(_ kind: ReactorKind) throws {
+  func aClientThatHalfClosesItsConnectionStillReceivesAllPendingResponses(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -65,7 +65,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aTruncatedRequestIsReportedToTheClient(_ kind: ReactorKind) throws {
+  func aRequestCutOffByAHalfCloseGetsATruncationErrorAfterTheEarlierResponses(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     defer { server.stop() }
     let socket = try PlainSocket(server)
@@ -106,7 +106,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aSlowReaderCausesBackpressure(_ kind: ReactorKind) throws {
+  func aConnectionIsPausedWhileItsUnreadResponsesExceedTheBacklogLimit(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
     let server = try EchoServer(kind, limits: limits)
@@ -126,7 +126,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func manyConnectionsAreSpreadEvenlyAndServed(_ kind: ReactorKind) throws {
+  func newConnectionsAreSpreadEvenlyAcrossReactorsAndEachGetsItsResponses(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     // On a slow machine a reactor would be busy enough to move connections, and this test counts them.
     limits.balancing = .never
@@ -169,7 +169,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func connectionsOverTheLimitAreClosedWithoutAReplyWhileTooManyOthersAwaitAnErrorReply(_ kind: ReactorKind) throws {
+  func excessConnectionsAreClosedSilentlyOnceTheLimitOfPendingRejectionsIsReached(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.connections = 2
     limits.rejections = 1
@@ -185,7 +185,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func silentAndStalledConnectionsTimeOut(_ kind: ReactorKind) throws {
+  func connectionsTimeOutBeforeTheirFirstByteOrMidRequestButNotBetweenRequests(_ kind: ReactorKind) throws {
     try DelayMeter.repeatIfDelayed(by: .milliseconds(100)) { meter in
       var limits = ReactorLimits()
       limits.greeting_ms = 200
@@ -248,7 +248,7 @@ struct ReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aStopDisconnectsUnfinishedRequestsAtItsDeadline(_ kind: ReactorKind) throws {
+  func reactorShutdownClosesConnectionsWithUnansweredRequestsAtItsDeadline(_ kind: ReactorKind) throws {
     let server = try EchoServer(kind)
     let socket = try PlainSocket(server)
     try socket.send(request("H", "never answered"))

@@ -92,7 +92,9 @@ import Testing
 
   /// For any sizes of appends and any number of calls to `cut`, each frame boundary has space for a header and no byte
   /// is lost.
-  @Test(arguments: [UInt64(1), 2, 3, 4]) func framesAreSplitAtTheFrameSizeWithoutLosingBytes(_ seed: UInt64) {
+  @Test(arguments: [UInt64(1), 2, 3, 4]) func splittingAnOutputBufferIntoFramesLeavesRoomForEachHeaderAndLosesNoBytes(
+    _ seed: UInt64
+  ) {
     var state = seed
     func random(_ count: Int) -> Int {
       state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
@@ -129,7 +131,7 @@ import Testing
 
   /// `written` bytes are in the buffer already, and may have passed the place of a header without a cut.
   @Test(arguments: [0, 1, 16_383, 16_384, 16_385, 40_000])
-  func reservingHTTP2FrameHeadersWhileWritingAPayloadGivesTheSameBytesAsInsertingThemLater(_ written: Int) {
+  func aPayloadSplitsIntoTheSameHTTP2FramesDuringWritingAsAfterwards(_ written: Int) {
     let period = FrameCuts.headSize + FrameCuts.frameSize
     func framed(_ count: Int, isAround: Bool) -> (bytes: [UInt8], next: Int) {
       var buffer = OutBuffer()
@@ -156,7 +158,7 @@ import Testing
     }
   }
 
-  @Test func removingBytesFromTheMiddleOfABufferClosesTheGap() {
+  @Test func removingBytesFromAnOutputBufferShiftsTheFollowingBytesDown() {
     var buffer = OutBuffer.fallible
     defer { buffer.free() }
     buffer.append("abcdef")

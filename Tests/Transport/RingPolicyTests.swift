@@ -6,12 +6,12 @@ import Testing
 struct RingPolicyTests {
   /// The features of Linux 6.1, 6.12, 6.14 and 6.15.
   @Test(arguments: [(0x1FFF as UInt32, false), (0xFFFF, false), (0x1FFFF, false), (0x3FFFF, true)])
-  func ioUringIsChosenAutomaticallyOnlyIfTheKernelCanWaitWithoutCountingIOWait(features: UInt32, isAccepted: Bool) {
+  func autoModePicksIOUringOnlyOnKernelsThatCanKeepItsWaitsOutOfTheIOWaitStatistic(features: UInt32, isAccepted: Bool) {
     #expect(ReactorKind.auto.accepts(ringFeatures: features) == isAccepted)
     #expect(ReactorKind.ioUring.accepts(ringFeatures: features))
   }
 
-  @Test(.needsIOUring) func autoModeChoosesIOUringOrEpollByTheRunningKernelsFeatures() throws {
+  @Test(.needsIOUring) func anAutoModeReactorUsesIOUringIfTheKernelsFeaturesQualifyAndOtherwiseEpoll() throws {
     let server = try EchoServer(.auto)
     defer { server.stop() }
     let isAccepted = ReactorKind.auto.accepts(ringFeatures: ioUringFeatures ?? 0)
@@ -27,7 +27,7 @@ struct RingPolicyTests {
     #expect(ReceiveBuffers(reactors: 4).size == 8192)
   }
 
-  @Test(.needsIOUring) func aRequestLargerThanARingsBuffersArrivesWhole() throws {
+  @Test(.needsIOUring) func aRequestLargerThanTheIOUringReceiveBuffersArrivesIntact() throws {
     let server = try EchoServer(.ioUring, reactors: 17)
     defer { server.stop() }
     let socket = try PlainSocket(server)

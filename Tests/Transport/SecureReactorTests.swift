@@ -240,7 +240,7 @@ struct SecureReactorTests {
   }
 
   @Test(arguments: kinds)
-  func aSlowTLSReaderCausesBackpressure(_ kind: ReactorKind) throws {
+  func theReactorPausesATLSConnectionWithAFullOutputBacklogAndLosesNoResponse(_ kind: ReactorKind) throws {
     var limits = ReactorLimits()
     limits.outputBacklog = 256 << 10
     let server = try SecureServer(kind, limits: limits)

@@ -48,7 +48,7 @@ struct TransportTests {
     try postBetween(&transport, group) { $0.head != $0.batchEnd }
   }
 
-  @Test func eachMailboxMessageWakesAnEpollTransport() throws {
+  @Test func everyMessagePostedToAReactorsMailboxWakesItsEpollWait() throws {
     let group = try ReactorGroup(count: 1)
     defer { group.free() }
     var transport = try EpollTransport(group: group, index: 0, listeners: [], limits: ReactorLimits())

@@ -5,7 +5,7 @@ import Testing
 /// Opening a log whose first entries are durable elsewhere.
 @Suite struct AppliedTests {
   /// For any applied index, the replay is a suffix of the log. It holds every later entry and gives the same state.
-  @Test func replayFromTheAppliedIndexKeepsEveryLaterEntry() throws {
+  @Test func walReplayFromTheAppliedIndexSkipsOldSegmentsButReturnsEveryLaterEntry() throws {
     var (skipped, logs) = (0, 0)
     for seed in seeds(30) {
       let device = SimulatedLogDevice()

@@ -164,7 +164,7 @@ import Testing
 
   /// After a clean stop, recovery skips the empty rest of the last segment. After a crash it reads the rest, unless
   /// that is a hole.
-  @Test func walRecoveryReadsASegmentsUnusedSpaceOnlyAfterACrashAndIfItIsNotAFileHole() throws {
+  @Test func walRecoverySkipsUnusedSegmentSpaceOnlyAfterACleanCloseOrIfItIsAFileHole() throws {
     var options = smallOptions()
     options.segmentSize = 8 << 20
     options.groupSize = 8 << 10
@@ -195,7 +195,7 @@ import Testing
     #expect(throws: WALError.self) { try replay(shorter, options) }
   }
 
-  @Test func segmentsOfAnotherStoreOrVersionAreRejected() throws {
+  @Test func walReplayRejectsSegmentsWithAnotherStoreIDOrAnUnsupportedFormatVersion() throws {
     var (device, _, options) = try build(clean: true)
     options.storeID = StoreID(high: 1, low: 2)
     #expect(throws: WALError.foreignSegment(file: segmentName(1))) { try replay(device, options) }
@@ -253,7 +253,7 @@ import Testing
 
   /// A repair truncates a corrupt log at the corruption and keeps the rest under other names. The log then continues.
   /// After a crash at any point of the repair, another repair gives the same result.
-  @Test func aRepairTruncatesAtTheCorruptionAndIsCrashSafe() throws {
+  @Test func walRepairTruncatesTheLogAtTheCorruptionAndCanBeRerunAfterACrash() throws {
     let (device, entries, plain) = try build(clean: true)
     var options = plain
     options.repairs = true
@@ -322,8 +322,7 @@ import Testing
   /// The last group has false fields under valid checksums. No torn write produces those, so they are not a torn tail,
   /// although no later group proves the place durable. A repair truncates nothing that it replays.
   @Test(arguments: zip([24, 24, 24, 28, 28, 64], [98, 240, 4000, 1, 9, 77] as [UInt32]))
-  func aFinalWALWriteWithAValidChecksumButFalseHeaderFieldsIsNotTakenForATornWrite(_ field: Int, _ value: UInt32) throws
-  {
+  func aBadHeaderWithAValidChecksumInTheLastWALGroupIsCorruptionNotATornTail(_ field: Int, _ value: UInt32) throws {
     let (device, entries, plain) = try build(clean: false, segments: 1)
     let name = segmentName(1)
     var bytes = try #require(device.contents(name))
@@ -340,7 +339,7 @@ import Testing
   }
 
   /// Metadata that does not fit in a segment's first block is rejected before the next segment is created.
-  @Test func walReplayReportsCorruptionIfAMetadataRecordCannotFitInASegmentsFirstBlock() throws {
+  @Test func walReplayReportsAnOversizedMetadataRecordAsCorruption() throws {
     var options = smallOptions()
     options.segmentSize = 16 << 10
     let device = SimulatedLogDevice()

@@ -53,7 +53,7 @@ import Testing
   }
 
   /// A second power cut at every operation of the recovery from the first.
-  @Test func aPowerCutDuringRecoveryRecoversTheSameLog() throws {
+  @Test func aPowerCutDuringWALRecoveryDoesNotChangeTheLogThatIsRecovered() throws {
     for seed in 10...15 as ClosedRange<UInt64> {
       let random = SharedRandom(seed)
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)

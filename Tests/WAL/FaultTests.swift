@@ -8,7 +8,8 @@ import Testing
 
   /// A failure is latched and always gives the same error. The reopened log holds every acknowledged record.
   @Test(arguments: faults)
-  func aFaultAtAnyOperationKeepsAcknowledgedRecords(_ fault: SimulatedLogDevice.Fault) throws {
+  func anIOErrorFullDiskOrShortWriteAtAnyWALOperationLosesNoAcknowledgedRecord(_ fault: SimulatedLogDevice.Fault) throws
+  {
     var point = 0
     var latched = 0
     var retried = 0
@@ -72,7 +73,7 @@ import Testing
   }
 
   /// When the disk fills up, the log reports that and keeps its records. It continues once there is free space.
-  @Test func aFullDiskRejectsWritesUntilSpaceIsFreed() throws {
+  @Test func aWALOnAFullDiskRejectsWritesUntilSpaceIsFreed() throws {
     let device = SimulatedLogDevice()
     device.capacity = 100 << 10
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }

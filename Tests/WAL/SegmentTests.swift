@@ -21,7 +21,7 @@ import Testing
 
   /// A log that is written and recycled continuously fills spare segments only at the start. It leaves the first
   /// segment, whose blocks were only reserved, as soon as a filled one exists.
-  @Test func aSteadilyRecycledLogStopsPreallocatingNewSegments() throws {
+  @Test func aWALThatKeepsRecyclingOldSegmentsStopsPreallocatingNewOnes() throws {
     let device = SimulatedLogDevice()
     device.records = true
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
@@ -43,7 +43,7 @@ import Testing
 
   /// Only a prefix is recycled, and superseded records count. The newest hard state, marker and IDs outlive their
   /// segments.
-  @Test func walRecyclingRemovesOnlyTheOldestSegmentsAndKeepsHardStateSnapshotIndexAndMetadata() throws {
+  @Test func recyclingTheOldestWALSegmentsPreservesTheHardStateSnapshotIndexAndMetadata() throws {
     let device = SimulatedLogDevice()
     let wal = try WAL.open(device: device, options: smallOptions()) { _ in }
     try wal.append(metadata: [1, 2, 3])

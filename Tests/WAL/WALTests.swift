@@ -89,7 +89,7 @@ import Testing
 
   /// The helper thread fills and retires while the log thread writes; the directory stays small.
   @Test(arguments: paths)
-  func backgroundRecyclingKeepsTheDirectorySmall(_ path: WALOptions.Path) throws {
+  func backgroundSegmentRecyclingBoundsTheNumberOfWALFiles(_ path: WALOptions.Path) throws {
     try withDirectory { directory in
       var options = smallOptions()
       options.path = path

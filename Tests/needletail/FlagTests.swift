@@ -37,7 +37,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
 }
 
 @Suite struct ServerFlagTests {
-  @Test func goFlagSyntaxAndAliasesAreAccepted() throws {
+  @Test func serverFlagsAcceptOneOrTwoDashesAnEqualsSignAndNamesFromOtherEtcdReleases() throws {
     for words in [
       ["--name", "x", "--pre-vote"], ["-name=x", "-pre-vote=true"], ["--name=x", "--pre-vote=1"],
       ["--name", "y", "--name", "x", "--pre-vote", "--"],
@@ -91,7 +91,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(try limits("--grpc-keepalive-interval=0").keepAlive_ms > 1 << 39)
   }
 
-  @Test func invalidURLTimingLoggingAndEtcdV2FlagsAreRejectedWithAMessageNamingTheProblem() {
+  @Test func invalidServerFlagsAreRejectedWithAMessageNamingTheProblem() {
     for (words, part) in [
       (["--initial-cluster", "a=http://x:2380,b=http://x:2380"], "duplicate url"),
       (["--listen-peer-urls", "name"], "neither http"),
@@ -109,7 +109,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     }
   }
 
-  @Test func clientTLSFlagsAreValidatedAgainstTheListenURLs() throws {
+  @Test func incompleteOrConflictingTLSFlagsAreRejectedForHTTPSURLsAndOnlyWarnForHTTP() throws {
     let https = ["--listen-client-urls", "https://127.0.0.1:1"]
     let pair = ["--cert-file", "c", "--key-file", "k"]
     for (words, part) in [
@@ -150,7 +150,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(try security(https + ["--auto-tls"]).isAutomatic)
   }
 
-  @Test func peerTLSFlagsAreValidatedAgainstThePeerURLs() throws {
+  @Test func incompleteOrConflictingPeerTLSFlagsAreRejectedForHTTPSPeerURLs() throws {
     let https = ["--listen-peer-urls", "https://127.0.0.1:1"]
     let pair = ["--peer-cert-file", "c", "--peer-key-file", "k"]
     let trusted = pair + ["--peer-trusted-ca-file", "a"]
@@ -188,7 +188,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
   }
 
   /// `ask` responds as a DNS server does.
-  @Test func srvRecordsSupplyTheInitialMembers() throws {
+  @Test func dnsSRVDiscoveryBuildsTheInitialClusterAndFailsIfThisMemberIsNotListed() throws {
     @Sendable func number(_ value: Int) -> [UInt8] { [UInt8(value >> 8), UInt8(value & 255)] }
     @Sendable func name(_ text: String) -> [UInt8] {
       text.split(separator: ".").flatMap { [UInt8($0.utf8.count)] + Array($0.utf8) } + [0]
@@ -230,7 +230,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(values.warnings.last?.message.contains("shadowed by corresponding flag") == true)
   }
 
-  @Test func ignoredFlagsWarnOnlyForNonDefaultValues() throws {
+  @Test func unimplementedEtcdFlagsCauseAWarningOnlyWhenSetToANonDefaultValue() throws {
     let silent = try given(
       "--initial-cluster-state", "new", "--strict-reconfig-check=true", "--max-wals=0x5", "--auth-token=simple")
     #expect(silent.warnings.isEmpty)
@@ -269,7 +269,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(variable["name"] == "from-file" && variable.configFile == "f")
   }
 
-  @Test func onlyTheConfigFileAcceptsYAMLBooleans() throws {
+  @Test func yamlBooleansSuchAsYesAreAcceptedInTheConfigFileButNotOnTheCommandLine() throws {
     let spellings = [true: ["true", "yes", "Yes", "on", "ON", "y"], false: ["false", "no", "NO", "off", "n"]]
     for (isOn, words) in spellings {
       for word in words {
@@ -317,7 +317,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     #expect(GoDuration("1ns")?.milliseconds == 1)
   }
 
-  @Test func integersAreParsedAsInGo() {
+  @Test func integerFlagsAcceptGoBasePrefixesAndUnderscoresAndRejectMalformedOrOverflowingValues() {
     for (text, number) in [
       ("0x10", 16), ("0x0b1", 177), ("0b101", 5), ("-0o17", -15), ("1_000", 1_000), ("+7", 7),
       ("9223372036854775807", .max), ("-9223372036854775808", .min), ("-0x8000000000000000", .min),
@@ -336,14 +336,14 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     for flag in FlagTable.server.flags { #expect(FlagTable.server.help.contains("--\(flag.name) '")) }
   }
 
-  @Test func theDefaultInTheHelpIsTheEffectiveOne() throws {
+  @Test func passingAServerFlagItsDocumentedDefaultLeavesTheConfigurationUnchanged() throws {
     let standard = String(reflecting: ServerOptions.standard)
     for flag in FlagTable.server.flags where flag.store != nil && flag.takes(flag.standard) {
       #expect(try String(reflecting: given("\(flag)=\(flag.standard)").options()) == standard, "\(flag)")
     }
   }
 
-  @Test func eachServerOptionFlagChangesTheConfigurationInAWayThatNoOtherFlagDoes() throws {
+  @Test func eachServerOptionFlagHasADistinctEffectOnTheConfiguration() throws {
     var seen: Set = [String(reflecting: ServerOptions.standard)]
     let values = ["true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar"]
     for flag in FlagTable.server.flags where flag.store != nil {

@@ -28,7 +28,7 @@ import Testing
   }
 
   /// etcdctl's workloads, by both of their names.
-  @Test func checkPerfAndDatascaleLoadNamesSelectTheSameRatesClientsAndKeyCountsAsInEtcdctl() {
+  @Test func theCheckCommandsLoadSizesUseEtcdctlsRatesClientCountsAndKeyCounts() {
     for (short, long, rate, clients, pairs) in [
       ("s", "small", 150, 50, 10_000), ("m", "medium", 1_000, 200, 100_000), ("l", "large", 8_000, 500, 1_000_000),
       ("xl", "xLarge", 15_000, 1_000, 3_000_000),

@@ -5,7 +5,7 @@ import Testing
 @testable import needletailctl
 
 @Suite struct ChildProcessTests {
-  @Test func theLockCommandsChildGetsANewEtcdLockKeyEnvironmentVariableInPlaceOfAnInheritedOne() {
+  @Test func theLockCommandReplacesAnInheritedLockKeyVariableInItsChildsEnvironment() {
     func bytes(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
     let inherited = bytes("ETCD_LOCK_KEY=outer", "ETCD_LOCK_KEYS=a=b", "HOME=/")
     let merged = ChildProcess.merge(bytes("ETCD_LOCK_KEY=in=ner"), into: inherited)

@@ -25,7 +25,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
 }
 
 @Suite struct FlagTests {
-  @Test func flagsAreAcceptedInAnyPositionAndSyntax() throws {
+  @Test func flagsParseTheSameBeforeOrAfterTheCommandAndWithOrWithoutAnEqualsSign() throws {
     for words in [
       ["get", "k", "-w", "json", "--limit", "5", "--prefix"], ["-w", "json", "get", "--limit=5", "k", "--prefix=true"],
       ["--write-out=json", "get", "--prefix", "k", "--limit", "5"], ["get", "-wjson", "--limit=5", "--prefix=1", "k"],
@@ -41,7 +41,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     }
   }
 
-  @Test func argumentsMayBeDashesOrArbitraryBytes() throws {
+  @Test func positionalArgumentsKeepBinaryBytesALoneDashAndFlagsAfterADoubleDash() throws {
     let line = try parse("put", "k", "--", "-v", "--prev-kv").1
     #expect(line.arguments == ["k", "-v", "--prev-kv"].map { Array($0.utf8) })
     #expect(try parse("put", "-", "").1.arguments == [[0x2D], []])
@@ -112,7 +112,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     }
   }
 
-  @Test func getCommandFlagsSetTheRangeRequestsFieldsAndInvalidOrConflictingOnesAreRejected() throws {
+  @Test func getFlagsSetTheRangeRequestFieldsAndInvalidOrConflictingFlagsAreRejected() throws {
     func request(_ words: String...) throws(Failure) -> RangeRequest {
       guard let (command, rest) = try Command.find((["get"] + words).map { Array($0.utf8) }) else {
         throw .message("help")

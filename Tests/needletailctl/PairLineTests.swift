@@ -57,7 +57,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     #"{"key64": "YQ=", "value": "b"}"#, "{\"key\": \"a\u{1}\", \"value\": \"b\"}", "{'key': 'a'}",
     "\u{FEFF}{\"key\": \"a\", \"value\": \"b\"}",
   ])
-  func invalidJSONLinesAreRejectedWithAColumn(_ line: String) {
+  func theDumpLineParserRejectsAnInvalidJSONLineAndReportsAColumnWithinIt(_ line: String) {
     do {
       let pair = try read(line)
       Issue.record("\(line) was read as \(pair)")

@@ -114,7 +114,7 @@ private final class Counter: @unchecked Sendable {
         + #""prev_kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":3,"version":2,"value":"YmF6"}]}"# + "\n")
   }
 
-  @Test func fieldsOutputMatchesEtcdctls() throws {
+  @Test func putGetAndDelPrintTheSameTextAsEtcdctlInTheFieldsOutputFormat() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let header = "\"ClusterID\" : 193\n\"MemberID\" : 17\n\"Revision\" : 2\n\"RaftTerm\" : 2\n"
@@ -210,7 +210,7 @@ private final class Counter: @unchecked Sendable {
     #expect(rejected.errors == "Failed to get the hash of endpoint \(name) (\(future))\nError: \(future)\n")
   }
 
-  @Test func checkCommandsFailOnAnUnknownLoadNameANonEmptyKeyPrefixOrAMissingMemoryMetric() throws {
+  @Test func checkPerfAndDatascaleFailOnAnUnknownLoadAPrefixWithKeysOrMissingMetrics() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for word in ["perf", "datascale"] {
@@ -249,7 +249,7 @@ private final class Counter: @unchecked Sendable {
     }
   }
 
-  @Test func anUnreachableEndpointIsReportedAndOthersAreUsed() throws {
+  @Test func aDeadEndpointFailsEndpointHealthAndStatusButAPutUsesTheLiveOne() throws {
     let (alive, dead) = (try FakeServer(alarms: []), try FakeServer())
     defer { alive.stop() }
     dead.stop()
@@ -268,7 +268,7 @@ private final class Counter: @unchecked Sendable {
     #expect(lost.status == 2 && lost.errors.contains("connection refused") && lost.output.isEmpty)
   }
 
-  @Test func errorsExitWithStatusOneAndFlagsOverrideTheEnvironment() throws {
+  @Test func failedCommandsExitWithStatusOneAndFlagsOverrideEtcdctlEnvironmentVariables() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let empty = try run(server, "get", "")
@@ -309,7 +309,7 @@ private final class Counter: @unchecked Sendable {
   }
 
   /// A large get, like a dump, resumes after a lost connection.
-  @Test func aRangeGetIsRetriedAfterALostConnection() throws {
+  @Test func theGetCommandRetriesAPrefixReadAfterALostConnection() throws {
     let server = try FakeServer()
     defer { server.stop() }
     for i in 0..<9 { _ = try run(server, "put", "k\(i)", "v\(i)") }
@@ -423,7 +423,7 @@ private final class Counter: @unchecked Sendable {
     #expect(short.status == 1 && short.errors.contains("has only 1 lines, but --skip is 5"))
   }
 
-  @Test func loadAcceptsABOMBlankLinesAndCRLF() throws {
+  @Test func loadAcceptsInputWithAUTF8ByteOrderMarkBlankLinesOrCRLFLineEndings() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let lines = [#"{"key": "a", "value": "1"}"#, #"{"key": "b", "value": "2"}"#, #"{"key": "c", "value": "3"}"#]
@@ -467,7 +467,7 @@ private final class Counter: @unchecked Sendable {
     }
   }
 
-  @Test func snapshotSaveReplacesOnlyRegularFiles() throws {
+  @Test func snapshotSaveRefusesToOverwriteAFIFOASymlinkToOneOrADirectory() throws {
     let server = try FakeServer()
     defer { server.stop() }
     let folder = try TemporaryDirectory()

@@ -54,7 +54,7 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(SizeText.format(-5) == "0 B")
   }
 
-  @Test func bytesAreQuotedAsInGo() {
+  @Test func quotingEscapesUnprintableCharactersAndInvalidUTF8LikeGosStrconvQuote() {
     func quote(_ bytes: [UInt8]) -> String { text { $0.appendQuoted(bytes) } }
     func quote(_ string: String) -> String { quote(Array(string.utf8)) }
     #expect(quote("plain") == #""plain""#)

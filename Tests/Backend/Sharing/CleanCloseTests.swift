@@ -24,7 +24,7 @@ struct CleanCloseTests {
     range = try fixture.rangeOfNextWrite()
   }
 
-  @Test func reopeningAfterACleanCloseDoesNotSkipTransactionIDsAsCrashRecoveryDoes() throws {
+  @Test func reopeningAfterACleanCloseContinuesInTheSameRangeOfTransactionIDs() throws {
     for _ in 0..<3 { #expect(try fixture.rangeOfNextWrite() == range) }
     #expect(try fixture.turnTaker().generation == 1)
     let pin = try Pinned(fixture.reader())

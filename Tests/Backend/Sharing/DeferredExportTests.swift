@@ -28,7 +28,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 1)
   }
 
-  @Test func theNextWriterShowsReadersTheUpdateOfAWriterKilledAfterItsSync() throws {
+  @Test func anUpdateSyncedJustBeforeItsWriterDiesBecomesVisibleWhenTheNextWriterBegins() throws {
     try writer.write(generations: 2...2, syncs: true)
     _ = try writer.checkpointer.write(try #require(try writer.begin())) { false }
     writer.close()
@@ -39,7 +39,7 @@ struct DeferredExportTests {
     #expect(try old.generation == 1)
   }
 
-  @Test func readersSeeThePreviousCommitUntilDurableUpdatesAreSynced() throws {
+  @Test func aDurableUpdateIsHiddenFromOtherHandlesUntilItHasBeenSynced() throws {
     try writer.write(generations: 2...2)
     try writer.write(generations: 3...8, syncs: true)
     #expect(try reader.generation == 2)
@@ -47,7 +47,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 8)
   }
 
-  @Test func aCheckpointDoesNotExposeDurableModeCommitsMadeAfterItBeganToReaderProcesses() throws {
+  @Test func readerProcessesDoNotSeeADurableUpdateWhenACheckpointBegunBeforeItFinishes() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...4, syncs: true)
@@ -67,7 +67,7 @@ struct DeferredExportTests {
     #expect(try reader.generation == 3)
   }
 
-  @Test func aSyncRetriedAfterAFullDiskMakesItsUpdateVisibleToReaders() throws {
+  @Test func anUpdateWhoseSyncHitAFullDiskIsVisibleToReadersOnlyAfterASuccessfulRetry() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     writer.withWriter { writer.abandon(work, after: .noSpace(bytes: 512), &$0) }
@@ -83,7 +83,7 @@ struct DeferredExportTests {
     #expect(seen.withLock { $0 } == [false] && reader.tree(named: "new") != nil)
   }
 
-  @Test func updatesThatShareASyncAreVisibleWhenTheyReturn() {
+  @Test func concurrentDurableUpdatesAreVisibleToASharedReaderAsSoonAsTheyReturn() {
     let threads = (0..<4).map { thread in
       TestThread { [writer, reader] in
         for name in (0..<10).map({ "\(thread).\($0)" }) {

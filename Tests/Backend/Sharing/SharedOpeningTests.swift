@@ -26,7 +26,7 @@ struct SharedOpeningTests {
     return try Database(store: database, path: fixture.path, options: options)
   }
 
-  @Test func aSingleProcessOpenExcludesConflictingMultiProcessOpensAndLeavesNoSharedMemoryFile() throws {
+  @Test func anUnsharedOpenBlocksSharedOpensIfEitherWritesAndCreatesNoSharedMemoryFile() throws {
     let reader = try fixture.open { $0.readOnly = true }
     #expect(throws: inUse) { try fixture.writer() }
     reader.close()
@@ -34,7 +34,7 @@ struct SharedOpeningTests {
     #expect(access(fixture.path + "-shm", F_OK) != 0)
   }
 
-  @Test func incompatibleOpenModesExcludeEachOther() throws {
+  @Test func aMultiProcessWriterExcludesOtherWritersAndImmutableOpensButNotReaders() throws {
     let writer = try fixture.writer()
     #expect(throws: inUse) { try fixture.writer() }
     #expect(throws: inUse) { try fixture.open() }
@@ -71,7 +71,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1] && unshared.generation == 1)
   }
 
-  @Test func aMultiProcessWriterCanOpenAndCommitToASingleProcessFormatFileThatReadersHaveOpen() throws {
+  @Test func aMultiProcessWriterCanCommitWhileAReaderOfAnOlderReleaseKeepsItsSnapshot() throws {
     let reader = try fixture.reader()
     let earlier = try earlierReader()
     var writer = try fixture.writer(crashes: true)
@@ -91,7 +91,7 @@ struct SharedOpeningTests {
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func pagesKeptInCaseAReaderRunsAnOlderReleaseAreFreedOnceItReadsThroughSharedMemory() throws {
+  @Test func aWriterHoldsPagesForOlderReleaseReadersOnlyUntilTheReaderUsesSharedMemory() throws {
     let reader = try fixture.reader()
     let writer = try fixture.writer()
     try writer.write(generations: 2...2)
@@ -103,12 +103,12 @@ struct SharedOpeningTests {
     #expect(FileLock.isInUse(fixture.path))
   }
 
-  @Test func aWriterCannotOpenAFileHeldOnlyByAReaderThatUsesTheFlockOfOlderReleases() throws {
+  @Test func aWriterFailsWithInUseWhileAReaderFromAnOlderReleaseHoldsTheFileLock() throws {
     _ = try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
     #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func openHandlesReportAReplacedFile() throws {
+  @Test func openHandlesThrowReplacedAfterAnotherFileIsRenamedOverTheDatabase() throws {
     let (writer, reader) = (try fixture.writer(), try fixture.reader())
     let pinned = try Pinned(reader)
     try Database.open(fixture.path + ".next").write(generations: 7...7)
@@ -121,7 +121,7 @@ struct SharedOpeningTests {
     #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
   }
 
-  @Test(arguments: [false, true]) func aSingleProcessOpenOfAReplacementFileMakesReadersOfTheOldFileFailWithReplaced(
+  @Test(arguments: [false, true]) func readersOfAReplacedFileFailOnceTheNewFileIsOpenedInSingleProcessMode(
     readOnly: Bool
   )
     throws
@@ -135,7 +135,7 @@ struct SharedOpeningTests {
     #expect(try fixture.reader().generation == 1)
   }
 
-  @Test func aWriterDetectsThatItsFileWasReplaced() throws {
+  @Test func aWriteFailsAfterAnotherFileIsRenamedOverTheDatabaseFile() throws {
     let writer = try fixture.writer()
     try Database.open(fixture.path + ".next").close()
     #expect(rename(fixture.path + ".next", fixture.path) == 0)
@@ -158,7 +158,7 @@ struct SharedOpeningTests {
     #expect(joined?.readers.participant?.memory[.nonce].relaxed != nonce)
   }
 
-  @Test func aPlainReadOnlyOpenOfAFileAlreadyOpenInMultiProcessModeSeesLaterCommits() throws {
+  @Test func aReadOnlyOpenJoinsMultiProcessModeIfTheFileIsAlreadySharedAndSeesLaterCommits() throws {
     let readers = try [fixture.reader(), fixture.open { $0.readOnly = true }]
     try fixture.writer().write(generations: 2...2)
     #expect(try readers.map { try $0.generation } == [2, 2])
@@ -178,7 +178,7 @@ struct SharedOpeningTests {
     #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_size == 15)
   }
 
-  @Test func anOpeningWriterIgnoresAnOutOfRangeBitmapPositionInTheSharedMemoryFile() throws {
+  @Test func anOpeningWriterDoesNotAdoptACorruptBitmapLayoutFromTheSharedMemoryFile() throws {
     let reader = try fixture.reader()
     let memory = try #require(reader.readers.participant?.memory)
     (memory.descriptor(of: memory[.current].relaxed).words + 3).relaxed = 1000

@@ -100,7 +100,7 @@ struct SharedReadingTests {
     #expect(try writer.check().isClean)
   }
 
-  @Test func writerCrashesWhileReadersPinSnapshotsDoNotGrowTheFile() throws {
+  @Test func theFileDoesNotGrowWhenTheWriterRepeatedlyCrashesWhileAReaderPinsASnapshot() throws {
     var writer = try fixture.writer(crashes: true)
     let reader = try fixture.reader()
     try writer.write(generations: 1...1)
@@ -128,7 +128,7 @@ struct SharedReadingTests {
     #expect(try writer.check().isClean)
   }
 
-  @Test func pinnedSnapshotsSurviveGrowthAndShrinking() throws {
+  @Test func aReadersPinnedSnapshotsStayReadableWhileTheWriterGrowsAndShrinksTheFile() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let reader = try fixture.open { ($0.readOnly, $0.reservation) = (true, 1) }
@@ -146,7 +146,7 @@ struct SharedReadingTests {
     #expect(try reader.generation == 1)
   }
 
-  @Test func aSnapshotOutlivesClose() throws {
+  @Test func aPinnedReadSnapshotStaysReadableAfterItsDatabaseIsClosed() throws {
     let writer = try fixture.writer()
     try writer.write(generations: 1...1)
     let database = try fixture.reader()

@@ -11,7 +11,7 @@ struct SharingModelTests {
   typealias Model = SharingModel
 
   @Test(arguments: Model.Scenario.all, Model.Ordering.allCases)
-  func noInterleavingOfTheMultiProcessModelTearsASnapshotReusesAPinnedPageOrLeaksAPage(
+  func theModelCheckerFindsNoTornSnapshotReusedPinnedPageOrLeakInMultiProcessSharing(
     scenario: Model.Scenario, ordering: Model.Ordering
   )
     throws
@@ -42,7 +42,7 @@ struct SharingModelTests {
   }
 
   /// Also shows that per-location buffers allow more than FIFO buffers do.
-  @Test func theModelCheckerFindsThatARelaxedStoreTearsSnapshotMetadataUnderPSOButNotTSO() {
+  @Test func theModelCheckerFindsThatPublishingASnapshotWithRelaxedOrderingTearsUnderPSONotTSO() {
     #expect(SharingExplorer(.commits, .fifo, mutant: .relaxedPublication).violation == nil)
     let result = SharingExplorer(.commits, .perLocation, mutant: .relaxedPublication)
     #expect(result.violation == .tornDescriptor)

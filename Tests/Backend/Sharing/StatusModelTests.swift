@@ -4,7 +4,7 @@ import Testing
 
 struct StatusModelTests {
   @Test(arguments: [false, true])
-  func inTheModelAReplicasSharedMemoryReaderNeverSeesDataOlderThanItsAdvertisedFreshness(
+  func aModelOfSharedMemoryReadsNeverReturnsDataStalerThanTheReplicaAdvertises(
     reachesUpstream: Bool
   ) {
     let model = StatusModel(reachesUpstream: reachesUpstream)
@@ -13,7 +13,7 @@ struct StatusModelTests {
   }
 
   @Test(arguments: StatusModel.Mutant.allCases)
-  func theModelCheckerFindsAStaleReadForEveryBugInjectedIntoAReplicasSharedMemoryProtocol(
+  func theModelCheckerCatchesEveryBugInjectedIntoTheReplicaSharedMemoryProtocol(
     mutant: StatusModel.Mutant
   ) {
     #expect([false, true].contains { !StatusModel(reachesUpstream: $0, mutant: mutant).violations.isEmpty })

@@ -66,7 +66,9 @@ extension Database {
   }
 
   /// Turns end cleanly, by an abort, and by a crash. Now and then a writer that does not take turns comes in between.
-  @Test(arguments: seeds(6)) func pinnedSnapshotsSurviveAlternatingWritersThatCommitAbortOrCrash(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func pinnedSnapshotsStayUnchangedWhileAlternatingWritersCommitAbortOrCrash(seed: UInt64)
+    throws
+  {
     var random = SimulatedRandom(seed)
     let fixture = try SharedFixture()
     var writers = try (0..<3).map { _ in try fixture.turnTaker(crashes: true) }
@@ -107,7 +109,7 @@ extension Database {
     #expect(sizes.count == 1)
   }
 
-  @Test func takingOverTheWriteLockSyncsThePreviousWritersUpdates() throws {
+  @Test func takingOverTheWriteLockMakesThePreviousWritersUnsyncedCommitsDurable() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     try first.write(generations: 1...3)
@@ -118,7 +120,7 @@ extension Database {
     #expect(try fixture.open().generation == 3)
   }
 
-  @Test func aSyncSavesTheCommitsOfAnotherWriterThatIdlesInAnOpenUpdate() throws {
+  @Test func aSyncMakesAnotherWritersCommitsDurableEvenWhileThatWriterHoldsTheWriteLock() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     for generation in 1...3 as ClosedRange<UInt8> {
@@ -133,7 +135,7 @@ extension Database {
     #expect(!first.hasTurn)
   }
 
-  @Test func syncFailsWhenAnotherWriterHitAnFdatasyncErrorWithCommitsStillUnsynced() throws {
+  @Test func syncFailsIfAnotherWriterOfTheFileHasUnsyncedCommitsAndAFailedFdatasync() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
     first.turns?.background.stop()
@@ -161,7 +163,7 @@ extension Database {
     waiter.join()
   }
 
-  @Test func theBackgroundSyncRunsWhileCloseWaitsForAnUpdate() throws {
+  @Test func earlierCommitsAreStillSyncedWhileCloseWaitsForAnOpenWriteTransaction() throws {
     let fixture = try SharedFixture()
     let database = try fixture.turnTaker(crashes: true)
     try database.write(generations: 1...1)

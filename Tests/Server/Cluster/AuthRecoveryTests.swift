@@ -16,7 +16,7 @@ import Testing
     #expect(AuthRecovery(log([.authEnable, .put]), handed: 11, discarded: nil, hasState: true) == nil)
   }
 
-  @Test func aRestartedMemberTrustsItsAuthStateOnlyOnceItsLastLoggedAuthChangeIsAppliedOrOverwritten() throws {
+  @Test func authStateIsTrustedAfterARestartOnlyOnceTheLastLoggedAuthChangeIsAppliedOrOverwritten() throws {
     let tail = log([.authEnable, .put, .roleRevokePermission, .put])
     let recovery = try #require(AuthRecovery(tail, handed: 10, discarded: nil, hasState: true))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 12)))
@@ -24,7 +24,7 @@ import Testing
     #expect(recovery.isComplete(applied: EntryID(term: 3, index: 11)))
   }
 
-  @Test func aMemberUnsureWhereItsLostLogEndedTrustsItsAuthStateOnlyAfterApplyingALaterTermsEntry() throws {
+  @Test func afterLosingAnUnknownNumberOfEntriesAuthStateIsTrustedOnlyOnceALaterTermIsApplied() throws {
     let end = EntryID(term: 2, index: .max)
     let recovery = try #require(AuthRecovery(log([]), handed: 10, discarded: end, hasState: true))
     #expect(!recovery.isComplete(applied: EntryID(term: 2, index: 1_000)))

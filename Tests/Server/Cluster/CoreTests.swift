@@ -7,7 +7,7 @@ import Testing
 @testable import NeedletailMember
 
 @Suite struct CoreTests {
-  @Test func aMemberStillCatchingUpServesOnlyStatusRequestsAndThoseThatNeedNoAuthentication() {
+  @Test func aMemberCatchingUpServesOnlyStatusAndUnauthenticatedRequestsAndAVoterServesAll() {
     let served = MemberState.allCases.map { state in RequestClass.allCases.filter { state.admission(of: $0) == .serve }
     }
     let expected: [MemberState: [RequestClass]] = [
@@ -24,7 +24,7 @@ import Testing
       versions: PeerVersion.supported)
     var hello = PeerHello(clusterID: 1, from: 3, to: 2)
     #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .first)
-    hello.versions = 2...2
+    hello.versions = 1...2
     #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .envelopes)
     hello.origin = 6
     #expect(handshake.objection(to: hello, MemberTable())?.code == .otherOrigin)
@@ -32,7 +32,7 @@ import Testing
     #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 
-  @Test func aLeaseRenewalIsAcknowledgedOnlyAfterItsCheckpointedTTLIsCleared() throws {
+  @Test func aKeepAliveIsAnsweredOnlyAfterTheLeasesPersistedRemainingTTLIsReset() throws {
     var table = LeaseTable()
     table.grant(7, ttl: 600, remaining: 10, now_ns: 0)
     var (leases, effects) = (Leases(table, ConsensusOptions(), now_ns: 0), Effects())
@@ -50,13 +50,13 @@ import Testing
   }
 
   /// A ping that does not fit closes the connection, and the proposals before it are lost.
-  @Test func aPeerConnectionsSendQueueFullOfRaftProposalsStillHasRoomForAKeepalivePing() throws {
+  @Test func aPeerSendQueueFullOfProposalsStillAcceptsAKeepalivePing() throws {
     let proposal = PeerMessage.raft(Message(.propose))
     let full = try #require(stride(from: 0, to: 1 << 30, by: 1 << 20).first { !proposal.fits(behind: $0) })
     #expect(PeerMessage.ping(1).fits(behind: full + PeerFrame.bodyMax))
   }
 
-  @Test func atMostSixteenMembershipChangesWaitForALeader() {
+  @Test func membershipChangesAreRejectedOnceSixteenAreWaitingForALeader() {
     var (forwarding, effects) = (Forwarding(1), Effects())
     func add(_ rpc: RPC, count: Int) {
       let request = MemberRequest(
@@ -81,7 +81,7 @@ import Testing
       received_ns: 0, deadline_ns: 100)
   }
 
-  @Test func leaseKeepAliveAndTimeToLiveWithoutKeysAreForwardedApartFromBulkPeerTraffic() {
+  @Test func smallLeaseRequestsAreForwardedOnThePeerControlChannelAndBulkyRequestsOnTheDataChannel() {
     #expect(request(.leaseKeepAlive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7)).channel == .control)
     #expect(request(.leaseTimeToLive, LeaseRequest(7, keys: true)).channel == .data)
@@ -157,12 +157,12 @@ import Testing
     return (roundTrips, bytes, window)
   }
 
-  @Test func aSnapshotDownloadPipelinesUpToEightMiBOfChunkRequests() throws {
+  @Test func aRaftSnapshotDownloadKeepsUpToEightMiBOfChunksInFlight() throws {
     let (roundTrips, bytes, window) = try download(32 << 20)
     #expect(roundTrips <= 10 && bytes == 32 << 20 && window * Self.chunkBytes == 8 << 20)
   }
 
-  @Test func aSnapshotDownloadKeepsFewerChunksInFlightWhenTheSenderIsBusy() throws {
+  @Test func aRaftSnapshotDownloadRequestsFewerChunksAtOnceAfterResourceExhaustedResponses() throws {
     let (_, bytes, window) = try download(8 << 20 + 5, accepted: 3)
     #expect(bytes == 8 << 20 + 5 && window <= 6)
   }

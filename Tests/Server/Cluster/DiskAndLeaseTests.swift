@@ -32,7 +32,7 @@ import Testing
     #expect(try cluster.client(old).range(get).kvs.first?.value == [2])
   }
 
-  @Test func aLeaderLeaseSavesReadIndexRoundsAndExpiresWithoutAQuorum() throws {
+  @Test func aLeaderLeaseReducesReadIndexRoundsAndExpiresWhenTheQuorumIsLost() throws {
     let cluster = try RunningCluster {
       $0.consensus.readsByLease = true
       $0.consensus.election_ms = 1_000

@@ -6,7 +6,7 @@ import Testing
 struct DiskPolicyTests {
   private let window_ns: UInt64 = 50_000_000
 
-  @Test func aReactorsDiskReadRateIsDueForSamplingOneIntervalAfterTheLastSample() {
+  @Test func aReactorSamplesItsDiskReadRateAtMostOncePerInterval() {
     var policy = DiskPolicy()
     policy.update(now_ns: 3 * window_ns, pages: 0, connections: 1)
     #expect(!policy.isDue(4 * window_ns - 1))
@@ -22,7 +22,7 @@ struct DiskPolicyTests {
     #expect(policy.mode == .waits)
   }
 
-  @Test func getsReturnToTheReactorAfterOneSamplingIntervalWithFewDiskPageReads() {
+  @Test func getsMoveBackToTheReactorOnceASamplingIntervalHasFewPageReadsFromDisk() {
     var policy = DiskPolicy()
     policy.update(now_ns: window_ns, pages: 1_000, connections: 2)
     #expect(policy.mode == .waits)
@@ -31,7 +31,7 @@ struct DiskPolicyTests {
   }
 
   /// An idle reactor updates late, and must not take the pages of that long time for a burst.
-  @Test func getsMoveOffTheReactorBasedOnTheRateOfDiskPageReadsNotTheirCount() {
+  @Test func theRateOfDiskReadsNotTheirCountDecidesWhetherGetsMoveOffTheReactor() {
     var policy = DiskPolicy()
     policy.update(now_ns: 10 * window_ns, pages: 99, connections: 2)
     #expect(policy.mode == .cached)

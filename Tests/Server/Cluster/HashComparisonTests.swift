@@ -25,7 +25,7 @@ import Testing
     #expect(comparison(8, [hash(7), hash(7)]).different == [2, 3])
   }
 
-  @Test func withoutAQuorumOfEqualHashesNoSingleMemberIsBlamed() {
+  @Test func aHashMismatchWithoutAnAgreeingQuorumIsReportedWithoutNamingACorruptMember() {
     #expect(comparison(7, [hash(8), hash(9)]).accused == [0])
     #expect(comparison(7, [hash(8)]).accused == [0], "one of three is away")
     #expect(comparison(7, [hash(8)], of: 2).accused == [0])

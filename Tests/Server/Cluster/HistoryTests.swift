@@ -39,14 +39,14 @@ import Testing
     }
   }
 
-  @Test func aPeerNotInTheMemberListIsRejectedIfItLacksTheClusterHistoryIDUnlessItIsAnOlderRelease() {
+  @Test func anUnknownPeerMustPresentTheClusterHistoryIDUnlessItRunsAnOlderRelease() {
     let (handshake, table) = (handshake(history: 5), table(disks: [1: 10, 3: 30]))
     #expect(handshake.objection(to: hello(history: 5), table) == nil)
     #expect(handshake.objection(to: hello(version: .envelopes), table) == nil)
     #expect(handshake.objection(to: hello(), table)?.code == .other)
   }
 
-  @Test func aPeerProvesItSharesTheClusterHistoryByItsRecordedDataDirectoryIDOrTheHistoryID() {
+  @Test func aPeerSharesTheClusterHistoryIfItsDataDirectoryIDOrHistoryIDMatches() {
     let (published, unpublished) = (table(disks: [1: 10, 2: 20]), table(disks: [1: 0, 2: 0]))
     #expect(handshake(history: 0).historyMatch(of: 2, hello(), published) == .own)
     #expect(handshake(history: 0).historyMatch(of: 2, hello(disk: 21), published) == .foreign)
@@ -57,7 +57,7 @@ import Testing
     #expect(handshake(history: 5).historyMatch(of: 2, nil, unpublished) == .unproven)
   }
 
-  @Test func aMemberListedByAnUnknownPeerConsidersItsOwnDataInvalidOnlyIfItNeverHadPeers() {
+  @Test func aMemberThatNeverHadPeersTreatsItsDataAsInvalidIfAnUnknownPeerListsItAsAMember() {
     var (hello, alone) = (hello(), table(disks: [1: 10]))
     #expect(!handshake(history: 5).isSuperseded(by: hello, alone))
     hello.listed = table(disks: [1: 11, 2: 20]).listed
@@ -66,7 +66,7 @@ import Testing
     #expect(!handshake(history: 5).isSuperseded(by: hello, alone))
   }
 
-  @Test func aHandshakeRejectionIdentifiesItsSendersHistoryAndDataDirectoryExceptToOlderReleases() throws {
+  @Test func aPeerRejectionNamesItsSendersClusterHistoryAndDiskIDUnlessThePeerIsTooOld() throws {
     let plain = PeerRejection(.removed, "gone")
     #expect(handshake(history: 5).signed(plain, for: hello(version: .envelopes)) == plain)
     let signed = PeerMessage.rejection(handshake(history: 5).signed(plain, for: hello()))
@@ -76,7 +76,7 @@ import Testing
     #expect(read.sender?.history.id == 5 && read.sender?.diskID == 10)
   }
 
-  @Test func theFileWithTheClusterHistoryIDAndMemberListFailsToDecodeIfCorruptOrTruncated() {
+  @Test func aCorruptOrTruncatedClusterHistoryFileFailsToDecode() {
     var record = HistoryRecord()
     (record.id, record.isSuperseded, record.members) = (5, true, table(disks: [1: 10, 2: 20]).listed)
     record.isRestored = true
@@ -89,7 +89,7 @@ import Testing
     }
   }
 
-  @Test func theMemberListSavedOutsideTheDatabaseIsStaleOnlyOnceAllItsPeersHaveBeenRemoved() {
+  @Test func theClusterHistoryFilesMemberListIsOutdatedOnlyOnceAllItsPeersAreRemoved() {
     var (record, now) = (HistoryRecord(), table(disks: [1: 10, 4: 40]))
     now.removed = [2]
     #expect(!record.isOutdated(by: now, of: 1))
@@ -99,7 +99,7 @@ import Testing
     #expect(record.isOutdated(by: now, of: 1))
   }
 
-  @Test func anInitialMemberMayJoinARunningClusterOnlyIfNoDataDirectoryIsOnRecordForIt() throws {
+  @Test func bootstrapJoinsARunningClusterOnlyIfItHasRecordedNoDataDirectoryForThisMember() throws {
     var (plan, hello) = (ClusterPlan(), hello(history: 5))
     plan.peerURLs = ["http://m1:2380"]
     hello.listed = table(disks: [1: 0, 2: 20]).listed

@@ -23,7 +23,7 @@ import Testing
     #expect(three.identity.clusterID == 0xef37_ad9d_c622_a7c4)
   }
 
-  @Test func theInitialClusterFlagNeedsUniqueWellFormedURLsAndTheLocalMembersNameAndPeerURLs() throws {
+  @Test func theInitialClusterFlagMustHaveValidUniqueURLsAndListTheLocalMember() throws {
     let initialMembers = try ClusterPlan.initialMembers(["a=http://h:1", "b=http://h:2", "a=http://i:1"])
     #expect(initialMembers.map(\.name) == ["a", "b"] && initialMembers[0].peerURLs == ["http://h:1", "http://i:1"])
     for wrong in [["a"], ["a=h:1"], ["a=http://h"], ["a=http://h:1", "b=http://h:1"]] {
@@ -38,7 +38,7 @@ import Testing
     #expect(plan.objection == nil)
   }
 
-  @Test func peerURLsMayNameUnixSockets() {
+  @Test func peerURLValidationAcceptsUnixSocketsUnlessThePathIsEmptyTooLongOrContainsNUL() {
     #expect(["unix://127.0.0.1:1", "unix:///run/a.sock", "unixs://a"].allSatisfy(PeerURL.isOne))
     #expect(!["unix://", "unix://a\0b", "unix://" + String(repeating: "a", count: 108)].contains(where: PeerURL.isOne))
   }

@@ -25,7 +25,7 @@ import Testing
     #expect(try PeerFrame.readMessage(body(snapshot)[...]) == snapshot)
   }
 
-  @Test func aTruncatedOrExtendedRaftMessageIsRejected() {
+  @Test func decodingARaftMessageRejectsTruncationAndTrailingBytes() {
     let whole = body(message)
     for count in 0..<whole.count {
       #expect(throws: PeerError.self) { try PeerFrame.readMessage(whole[..<count]) }

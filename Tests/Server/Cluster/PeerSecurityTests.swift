@@ -93,7 +93,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
         "remote error: tls: unknown certificate authority"
       ),
     ] as [(String?, String, String?, String?)])
-  func aPeerTLSConnectionIsRejectedIfEitherTheDialerOrTheListenerHasAnInvalidCertificate(
+  func aPeerTLSConnectionFailsIfEitherSideHasAnInvalidCertificate(
     _ dialler: String?, _ listener: String, _ whyNot: String?, _ whyRejected: String?
   ) throws {
     let found = try meet(try security(dialler), try security(listener))
@@ -102,7 +102,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     if let whyNot { #expect(found.dialler?.contains(whyNot) == true, "\(found)") }
   }
 
-  @Test func allowedNamesAndRevocationListsApplyToPeerHandshakes() throws {
+  @Test func aPeerTLSHandshakeRejectsRevokedCertificatesAndNamesOutsideTheAllowlist() throws {
     let member = try security("member")
     let others = try security("member") { $0.commonNames = ["other"] }
     let rejection = "client certificate authentication failed"
@@ -139,7 +139,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(asked == 3, "only an acceptance is remembered")
   }
 
-  @Test func everyReverseDNSNameIsCheckedAgainstTheCertificate() {
+  @Test func aPeerIsAcceptedIfAnyOfItsReverseDNSNamesMatchesItsCertificate() {
     func objection(_ names: [String]) -> String? {
       PeerOrigin(address: "192.0.2.1", namesOfAddress: { _ in names }, addressesOfName: { _ in [] })
         .objection(to: [CertificateHost("*.svc.test")])
@@ -170,7 +170,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
 
   /// A frame larger than the kernel's buffers arrives intact. A reloaded revocation list applies to the open
   /// connection.
-  @Test func aTLSPeerConnectionCarriesLargeFramesAndDetectsALaterRevocation() throws {
+  @Test func anOpenTLSPeerConnectionDeliversLargeFramesAndDetectsThatItsPeersCertificateIsRevoked() throws {
     let folder = try TemporaryDirectory()
     let list = folder.file("list")
     func put(_ name: String) throws {
@@ -206,7 +206,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
   }
 
   /// Stalled handshakes cannot block a member for long. The next test covers the error for a peer without TLS.
-  @Test func stalledHandshakesAreEvictedForANewPeer() throws {
+  @Test func atThePeerHandshakeLimitAStalledTLSHandshakeIsEvictedToAdmitANewPeer() throws {
     let listener = try security("member")
     let tlsAcceptor = PeerTLSAcceptor(listener)
     let welcomed = Atomic(0)
@@ -223,7 +223,7 @@ private func meet(_ dialler: PeerSecurity, _ listener: PeerSecurity) throws -> (
     #expect(eventually { welcomed.load(ordering: .relaxed) == 1 })
   }
 
-  @Test func aPlaintextPeerIsRejectedWithAHintToUseHTTPS() throws {
+  @Test func aTLSPeerListenerRejectsAPlaintextPeerAndTellsItToUseHTTPS() throws {
     let listener = try security("member")
     let (dialled, accepted) = try connect()
     let socket = PeerSocket(id: 1, dialled, isDialed: true)

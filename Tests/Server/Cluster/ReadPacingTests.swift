@@ -23,7 +23,7 @@ struct ReadPacingTests {
     }
   }
 
-  @Test func afterAReadIndexRequestForManyReadsTheNextIsDeferredWhileNewReadsKeepArriving() {
+  @Test func afterALargeBatchOfReadsTheNextReadIndexRequestWaitsUntilReadsStopArriving() {
     var pacing = crowded()
     pacing.served(through: 1)
     #expect(pacing.endBatch(now_ns: 2) == nil)
@@ -33,7 +33,7 @@ struct ReadPacingTests {
     #expect(pacing.endBatch(now_ns: 4) == 2)
   }
 
-  @Test(arguments: [false, true]) func aReadIndexRequestIsDelayedAtMostOneMillisecond(areServed: Bool) {
+  @Test(arguments: [false, true]) func batchingOfReadsDelaysAReadIndexRequestByAtMostOneMillisecond(areServed: Bool) {
     var pacing = crowded()
     #expect(pacing.wakeBy_ns == 1_000_000)
     if areServed { pacing.served(through: 1) }
