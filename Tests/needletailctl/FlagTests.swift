@@ -34,9 +34,9 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
       let (command, rest) = try #require(try Command.find(words.map { Array($0.utf8) }))
       let line = try command.parse(rest)
       #expect(command.name == "get")
-      #expect(line.text("write-out") == "json")
-      #expect(try line.number("limit") == 5)
-      #expect(line.isOn("prefix") && !line.isOn("from-key"))
+      #expect(line.text(.writeOut) == "json")
+      #expect(try line.number(.limit) == 5)
+      #expect(line.isOn(.prefix) && !line.isOn(.fromKey))
       #expect(line.arguments == [Array("k".utf8)])
     }
   }
@@ -52,7 +52,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
 
   @Test func aTwoWordSubcommandIsRecognizedWithFlagsBeforeAndBetweenItsWords() throws {
     #expect(try parse("endpoint", "status").0.name == "endpoint status")
-    #expect(try parse("--endpoints", "a:1", "endpoint", "-w", "json", "health").1.text("endpoints") == "a:1")
+    #expect(try parse("--endpoints", "a:1", "endpoint", "-w", "json", "health").1.text(.endpoints) == "a:1")
     #expect(try Command.find([Array("endpoint".utf8)]) == nil)
     #expect(Help.overview(of: try Command.all(under: ["endpoint"])).contains("endpoint status"))
     #expect(
@@ -72,7 +72,7 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
       message { () throws(Failure) in _ = try parse("comp", "5") }
         == "unknown command \"comp\" for \"needletailctl\"; it may be compaction, completion")
     let help = try parse("help", "get")
-    #expect(help.0.name == "get" && help.1.isOn("help"))
+    #expect(help.0.name == "get" && help.1.isOn(.help))
   }
 
   @Test func invalidFlagsAreRejectedWithTheReason() {
@@ -142,6 +142,11 @@ private func message(_ body: () throws(Failure) -> Void) -> String? {
     #expect(
       why { () throws(Failure) in _ = try request() }
         == "get command needs one argument as key and an optional argument as range_end")
+  }
+
+  @Test func everyFlagNameIsDeclaredByACommand() {
+    let declared = (Command.all + [.root]).flatMap(\.allFlags).map(\.name)
+    #expect(Set(declared) == Set(FlagName.allCases))
   }
 
   @Test func everyCommandHasHelp() {

@@ -5,16 +5,16 @@ import NeedletailClient
 enum Caller {
   /// Nil if no credentials are given.
   static func identity(_ line: ParsedLine) throws(Failure) -> ClientIdentity? {
-    let token = try PasswordInput.text(line.bytes("auth-jwt-token") ?? [])
-    guard !token.isEmpty else { return try identity(line, user: "user", password: "password") }
-    guard (line.bytes("user") ?? []).isEmpty else {
+    let token = try PasswordInput.text(line.bytes(.authJWTToken) ?? [])
+    guard !token.isEmpty else { return try identity(line, user: .user, password: .password) }
+    guard (line.bytes(.user) ?? []).isEmpty else {
       throw .arguments("--auth-jwt-token and --user cannot be set at the same time, choose one")
     }
     return ClientIdentity(Credentials(token: token))
   }
 
   /// Reads credentials from the flags named `user` and `password`. Prompts if a user is given without a password.
-  static func identity(_ line: ParsedLine, user: String, password: String) throws(Failure) -> ClientIdentity? {
+  static func identity(_ line: ParsedLine, user: FlagName, password: FlagName) throws(Failure) -> ClientIdentity? {
     let given = try PasswordInput.text(line.bytes(user) ?? [])
     if let password = line.bytes(password), !password.isEmpty {
       return try make(given) { () throws(Failure) in try PasswordInput.text(password) }

@@ -4,16 +4,16 @@ import NeedletailClient
 
 extension Command {
   private static let loads = "s(small), m(medium), l(large), xl(xLarge)"
-  private static let compact = Flag("auto-compact", "compact storage with last revision after test is finished")
-  private static let afterwards = Flag("auto-defrag", "defragment storage after test is finished")
+  private static let compact = Flag(.autoCompact, "compact storage with last revision after test is finished")
+  private static let afterwards = Flag(.autoDefrag, "defragment storage after test is finished")
 
   static let checkPerf = Command(
     words: ["check", "perf"], usage: "", summary: "Check the performance of the etcd cluster",
     details: "Writes keys at a fixed rate from many clients for one minute, then deletes them.",
     flags: [
       compact, afterwards,
-      Flag("load", value: "LOAD", "the performance check's workload model: \(loads) (default: s)"),
-      Flag("prefix", value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-perf/)"),
+      Flag(.load, value: "LOAD", "the performance check's workload model: \(loads) (default: s)"),
+      Flag(.prefix, value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-perf/)"),
     ]
   ) { line throws(Failure) in try CheckCommand.perf(line) }
 
@@ -23,8 +23,8 @@ extension Command {
     details: "If multiple endpoints are provided, first endpoint will be used.",
     flags: [
       compact, afterwards,
-      Flag("load", value: "LOAD", "the datascale check's workload model: \(loads) (default: s)"),
-      Flag("prefix", value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-datascale/)"),
+      Flag(.load, value: "LOAD", "the datascale check's workload model: \(loads) (default: s)"),
+      Flag(.prefix, value: "PREFIX", "prefix of the test keys (default: /etcdctl-check-datascale/)"),
     ]
   ) { line throws(Failure) in try CheckCommand.datascale(line) }
 }
@@ -40,12 +40,12 @@ enum CheckCommand {
     init(_ line: ParsedLine, prefix standard: String) throws(Failure) {
       guard line.arguments.isEmpty else { throw .arguments("unexpected arguments") }
       global = try GlobalOptions(line)
-      let load = line.text("load") ?? "s"
+      let load = line.text(.load) ?? "s"
       guard let model = WorkloadModel(load) else { throw .feature("unknown load option \(load)") }
       self.model = model
-      prefix = line.bytes("prefix") ?? Array(standard.utf8)
-      compacts = line.isOn("auto-compact")
-      defragments = line.isOn("auto-defrag")
+      prefix = line.bytes(.prefix) ?? Array(standard.utf8)
+      compacts = line.isOn(.autoCompact)
+      defragments = line.isOn(.autoDefrag)
     }
   }
 

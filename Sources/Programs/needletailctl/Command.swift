@@ -27,9 +27,9 @@ struct Command: Sendable {
 
   /// Runs if the arguments name no command. Prints the overview, or a group's commands if only the group is named.
   static let root = Command(
-    words: [], usage: "", summary: "", flags: [Flag("version", "print the version")]
+    words: [], usage: "", summary: "", flags: [Flag(.version, "print the version")]
   ) { line throws(Failure) in
-    if line.isOn("version") { return StandardOutput.write(VersionCommand.text) }
+    if line.isOn(.version) { return StandardOutput.write(VersionCommand.text) }
     let words = line.arguments.map { String(decoding: $0, as: UTF8.self) }
     StandardOutput.write(Help.overview(of: words == ["help"] ? all : try all(under: words)))
   }

@@ -7,7 +7,7 @@ extension Command {
     words: ["compaction"], usage: "REVISION", summary: "Compacts the event history",
     details: "Revisions before REVISION can no longer be read. REVISION itself remains readable.",
     flags: [
-      Flag("physical", "wait until the compacted revisions are physically removed")
+      Flag(.physical, "wait until the compacted revisions are physically removed")
     ]
   ) { line throws(Failure) in try CompactionCommand.run(line) }
 }
@@ -22,7 +22,7 @@ enum CompactionCommand {
       throw .message("strconv.ParseInt: parsing \"\(text)\": invalid syntax")
     }
     let options = try GlobalOptions(line)
-    do { _ = try options.makeClient().compact(revision, physical: line.isOn("physical")) } catch {
+    do { _ = try options.makeClient().compact(revision, physical: line.isOn(.physical)) } catch {
       throw .client(error)
     }
     StandardOutput.write("compacted revision \(revision)\n")

@@ -26,7 +26,7 @@ enum Completion {
     for group in groups {
       steps.append(([group], Command.all.filter { $0.words[0] == group }.map { $0.words[1] }))
     }
-    return steps + Command.all.map { ($0.words, $0.allFlags.map { "--" + $0.name }) }
+    return steps + Command.all.map { ($0.words, $0.allFlags.map { "--\($0.name)" }) }
   }
 
   private static func unique(_ words: [String]) -> [String] {

@@ -7,9 +7,9 @@ extension Command {
     words: ["del"], usage: "KEY [END]", summary: "Removes the specified key or range of keys [KEY, END)",
     details: "Prints the number of deleted keys.",
     flags: [
-      Flag("prefix", "delete keys with matching prefix"),
-      Flag("from-key", "delete keys that are greater than or equal to the given key using byte compare"),
-      Flag("prev-kv", "return deleted key-value pairs"),
+      Flag(.prefix, "delete keys with matching prefix"),
+      Flag(.fromKey, "delete keys that are greater than or equal to the given key using byte compare"),
+      Flag(.prevKV, "return deleted key-value pairs"),
     ]
   ) { line throws(Failure) in try DelCommand.run(line) }
 }
@@ -28,7 +28,7 @@ enum DelCommand {
 
   static func request(_ line: ParsedLine) throws(Failure) -> DeleteRangeRequest {
     var request = DeleteRangeRequest(try line.keyRange("del"))
-    request.prevKV = line.isOn("prev-kv")
+    request.prevKV = line.isOn(.prevKV)
     return request
   }
 }

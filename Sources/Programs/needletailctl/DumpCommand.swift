@@ -15,9 +15,9 @@ extension Command {
       {"key64": "...", "value64": "..."}. The load command reads this format.
       """,
     flags: [
-      Flag("prefix", value: "P", "dump only keys that begin with P"),
-      Flag("rev", value: "REVISION", "dump the store at this revision"),
-      Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (default: l)"),
+      Flag(.prefix, value: "P", "dump only keys that begin with P"),
+      Flag(.rev, value: "REVISION", "dump the store at this revision"),
+      Flag(.consistency, value: "l|s", "linearizable (l) or serializable (s) (default: l)"),
     ]
   ) { line throws(Failure) in try DumpCommand.run(line) }
 }
@@ -27,9 +27,9 @@ enum DumpCommand {
     let options = try GlobalOptions(line)
     guard line.arguments.isEmpty else { throw .arguments("dump command takes no arguments, only --prefix") }
     let client = options.makeClient()
-    var request = RangeRequest(.prefix(line.bytes("prefix") ?? []))
-    request.revision = try line.number("rev") ?? 0
-    switch line.text("consistency") ?? "l" {
+    var request = RangeRequest(.prefix(line.bytes(.prefix) ?? []))
+    request.revision = try line.number(.rev) ?? 0
+    switch line.text(.consistency) ?? "l" {
     case "l": request.serializable = false
     case "s": request.serializable = true
     case let other: throw .feature("unknown consistency flag \"\(other)\"")

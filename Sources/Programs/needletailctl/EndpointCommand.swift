@@ -4,7 +4,7 @@ import NeedletailClient
 import NeedletailMessages
 
 extension Command {
-  private static let cluster = Flag("cluster", "use all endpoints from the cluster member list")
+  private static let cluster = Flag(.cluster, "use all endpoints from the cluster member list")
 
   static let endpointStatus = Command(
     words: ["endpoint", "status"], usage: "",
@@ -27,7 +27,7 @@ extension Command {
     words: ["endpoint", "hashkv"], usage: "",
     summary: "Prints the KV history hash for each endpoint in --endpoints",
     details: "The hashes of two endpoints are comparable if both have compacted to the same revision.",
-    flags: [cluster, Flag("rev", value: "REVISION", "maximum revision to hash (default: all revisions)")]
+    flags: [cluster, Flag(.rev, value: "REVISION", "maximum revision to hash (default: all revisions)")]
   ) { line throws(Failure) in try EndpointCommand.hashKV(line) }
 }
 
@@ -53,7 +53,7 @@ enum EndpointCommand {
 
   static func hashKV(_ line: ParsedLine) throws(Failure) {
     let options = try GlobalOptions(line)
-    let request = HashKVRequest(try line.number("rev") ?? 0)
+    let request = HashKVRequest(try line.number(.rev) ?? 0)
     let client = try options.makeClient(forAll: line)
     var rows: [EndpointHash] = []
     var failure: ClientError?

@@ -37,7 +37,7 @@ enum Failure: Error {
     }
   }
 
-  static func badFlag(_ name: String, _ text: [UInt8], _ why: String) -> Failure {
+  static func badFlag(_ name: FlagName, _ text: [UInt8], _ why: String) -> Failure {
     .message("invalid argument \"\(String(decoding: text, as: UTF8.self))\" for \"--\(name)\" flag: \(why)")
   }
 

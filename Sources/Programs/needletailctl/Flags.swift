@@ -12,20 +12,20 @@ struct Flag: Sendable {
     case value(placeholder: String)
   }
 
-  let name: String
+  let name: FlagName
   var short: Character?
   let kind: Kind
   let help: String
 
-  init(_ name: String, short: Character? = nil, _ help: String) {
+  init(_ name: FlagName, short: Character? = nil, _ help: String) {
     self.init(name, short: short, kind: .toggle, help)
   }
 
-  init(_ name: String, short: Character? = nil, value placeholder: String, _ help: String) {
+  init(_ name: FlagName, short: Character? = nil, value placeholder: String, _ help: String) {
     self.init(name, short: short, kind: .value(placeholder: placeholder), help)
   }
 
-  private init(_ name: String, short: Character?, kind: Kind, _ help: String) {
+  private init(_ name: FlagName, short: Character?, kind: Kind, _ help: String) {
     self.name = name
     self.short = short
     self.kind = kind
@@ -42,7 +42,7 @@ struct ParsedLine {
   /// The number of arguments before `--`, or nil if there is no `--`.
   private(set) var separatorAt: Int?
   /// The values of the given flags, by name. The last occurrence wins. A toggle's value is "true" or "false".
-  private(set) var texts: [String: [UInt8]] = [:]
+  private(set) var texts: [FlagName: [UInt8]] = [:]
 
   mutating func markSeparator() { separatorAt = arguments.count }
 
@@ -64,12 +64,12 @@ struct ParsedLine {
     }
   }
 
-  func isOn(_ name: String) -> Bool { texts[name].map { $0 == Array("true".utf8) } ?? false }
-  func bytes(_ name: String) -> [UInt8]? { texts[name] }
-  func text(_ name: String) -> String? { texts[name].map { String(decoding: $0, as: UTF8.self) } }
+  func isOn(_ name: FlagName) -> Bool { texts[name].map { $0 == Array("true".utf8) } ?? false }
+  func bytes(_ name: FlagName) -> [UInt8]? { texts[name] }
+  func text(_ name: FlagName) -> String? { texts[name].map { String(decoding: $0, as: UTF8.self) } }
 
   /// A decimal number that fits 64 bits.
-  func number(_ name: String) throws(Failure) -> Int64? {
+  func number(_ name: FlagName) throws(Failure) -> Int64? {
     guard let text = texts[name] else { return nil }
     guard let number = Int64(String(decoding: text, as: UTF8.self)) else {
       throw .badFlag(name, text, "expected an integer")
@@ -78,7 +78,7 @@ struct ParsedLine {
   }
 
   /// A duration such as `500ms`, `5s`, `1m30s`.
-  func duration(_ name: String) throws(Failure) -> Duration? {
+  func duration(_ name: FlagName) throws(Failure) -> Duration? {
     guard let text = texts[name] else { return nil }
     guard let duration = DurationText.parse(text) else {
       throw .badFlag(name, text, "expected a duration with a unit, such as 500ms or 5s")
@@ -115,7 +115,9 @@ extension Command {
     let body = token.dropFirst(2)
     let equals = body.firstIndex(of: UInt8(ascii: "="))
     let name = String(decoding: body[..<(equals ?? body.endIndex)], as: UTF8.self)
-    guard let flag = allFlags.first(where: { $0.name == name }) else { throw .usage("unknown flag: --\(name)", self) }
+    guard let flag = allFlags.first(where: { $0.name.rawValue == name }) else {
+      throw .usage("unknown flag: --\(name)", self)
+    }
     if let equals {
       try line.set(flag, Array(body[(equals + 1)...]))
     } else if flag.isToggle {

@@ -10,15 +10,15 @@ extension Command {
       With END, the range is KEY <= key < END. 'get "" --prefix' returns all keys.
       """,
     flags: [
-      Flag("prefix", "get keys with matching prefix"),
-      Flag("from-key", "get keys that are greater than or equal to the given key using byte compare"),
-      Flag("limit", value: "N", "maximum number of results; 0 is no limit"),
-      Flag("rev", value: "REVISION", "read the store at this revision"),
-      Flag("keys-only", "get only the keys"),
-      Flag("count-only", "get only the count"),
-      Flag("print-value-only", "only write values when using the simple output format"),
-      Flag("sort-by", value: "TARGET", "sort target: CREATE, KEY, MODIFY, VALUE or VERSION"),
-      Flag("order", value: "ORDER", "sort order: ASCEND or DESCEND (default: ASCEND)"),
+      Flag(.prefix, "get keys with matching prefix"),
+      Flag(.fromKey, "get keys that are greater than or equal to the given key using byte compare"),
+      Flag(.limit, value: "N", "maximum number of results; 0 is no limit"),
+      Flag(.rev, value: "REVISION", "read the store at this revision"),
+      Flag(.keysOnly, "get only the keys"),
+      Flag(.countOnly, "get only the count"),
+      Flag(.printValueOnly, "only write values when using the simple output format"),
+      Flag(.sortBy, value: "TARGET", "sort target: CREATE, KEY, MODIFY, VALUE or VERSION"),
+      Flag(.order, value: "ORDER", "sort order: ASCEND or DESCEND (default: ASCEND)"),
       GetCommand.consistency,
     ]
   ) { line throws(Failure) in try GetCommand.run(line) }
@@ -29,7 +29,7 @@ enum GetCommand {
     let options = try GlobalOptions(line, protobuf: true)
     let request = try request(line)
     let output = KeyValueOutput(
-      format: options.format, hex: options.hex, valueOnly: line.isOn("print-value-only"),
+      format: options.format, hex: options.hex, valueOnly: line.isOn(.printValueOnly),
       countOnly: request.countOnly)
     let client = options.makeClient()
     do {
@@ -58,23 +58,23 @@ enum GetCommand {
 
   static func request(_ line: ParsedLine) throws(Failure) -> RangeRequest {
     var request = RangeRequest(try line.keyRange("get"))
-    request.limit = try line.number("limit") ?? 0
-    request.revision = try line.number("rev") ?? 0
-    request.keysOnly = line.isOn("keys-only")
-    request.countOnly = line.isOn("count-only")
+    request.limit = try line.number(.limit) ?? 0
+    request.revision = try line.number(.rev) ?? 0
+    request.keysOnly = line.isOn(.keysOnly)
+    request.countOnly = line.isOn(.countOnly)
     if request.keysOnly && request.countOnly {
       throw .arguments("`--keys-only` and `--count-only` cannot be set at the same time, choose one")
     }
-    request.sortOrder = try sortOrder(line.text("order") ?? "")
-    request.sortTarget = try sortTarget(line.text("sort-by") ?? "")
+    request.sortOrder = try sortOrder(line.text(.order) ?? "")
+    request.sortTarget = try sortTarget(line.text(.sortBy) ?? "")
     request.serializable = try isSerializable(line)
     return request
   }
 
-  static let consistency = Flag("consistency", value: "l|s", "linearizable (l) or serializable (s) (default: l)")
+  static let consistency = Flag(.consistency, value: "l|s", "linearizable (l) or serializable (s) (default: l)")
 
   static func isSerializable(_ line: ParsedLine) throws(Failure) -> Bool {
-    switch line.text("consistency") ?? "l" {
+    switch line.text(.consistency) ?? "l" {
     case "l": return false
     case "s": return true
     case let other: throw .feature("unknown consistency flag \"\(other)\"")

@@ -11,28 +11,28 @@ enum OutputFormat: String {
 
 struct GlobalOptions {
   static let flags: [Flag] = [
-    Flag("endpoints", value: "LIST", "comma-separated host:port or unix:/path (default: 127.0.0.1:2379)"),
+    Flag(.endpoints, value: "LIST", "comma-separated host:port or unix:/path (default: 127.0.0.1:2379)"),
     Flag(
-      "write-out", short: "w", value: "FORMAT",
+      .writeOut, short: "w", value: "FORMAT",
       "output format: simple, json, fields, table or protobuf (default: simple)"),
-    Flag("hex", "print byte strings as hex encoded strings"),
-    Flag("dial-timeout", value: "DURATION", "connection timeout; 0s uses --command-timeout (default: 2s)"),
-    Flag("command-timeout", value: "DURATION", "total timeout of a request (default: 5s)"),
-    Flag("debug", "accepted for compatibility; has no effect"),
-    Flag("keepalive-time", value: "DURATION", "accepted for compatibility; has no effect"),
-    Flag("keepalive-timeout", value: "DURATION", "accepted for compatibility; has no effect"),
-    Flag("cacert", value: "FILE", "CA certificates that verify the servers; enables TLS"),
-    Flag("cert", value: "FILE", "client certificate for TLS"),
-    Flag("key", value: "FILE", "private key of --cert"),
-    Flag("insecure-transport", "use plaintext if neither a scheme nor a certificate is given (default: true)"),
-    Flag("insecure-skip-tls-verify", "do not verify server certificates; use only for tests"),
-    Flag("user", value: "NAME[:PASSWORD]", "user for authentication; prompts if no password is given"),
-    Flag("password", value: "PASSWORD", "password for authentication; --user is then only the name"),
-    Flag("auth-jwt-token", value: "TOKEN", "authenticate with this token instead of --user"),
-    Flag("discovery-srv", short: "d", value: "DOMAIN", "domain whose DNS SRV records list the endpoints"),
-    Flag("discovery-srv-name", value: "NAME", "suffix of the DNS SRV service name used by --discovery-srv"),
-    Flag("insecure-discovery", "accept SRV records of endpoints without TLS (default: true)"),
-    Flag("help", short: "h", "show this help"),
+    Flag(.hex, "print byte strings as hex encoded strings"),
+    Flag(.dialTimeout, value: "DURATION", "connection timeout; 0s uses --command-timeout (default: 2s)"),
+    Flag(.commandTimeout, value: "DURATION", "total timeout of a request (default: 5s)"),
+    Flag(.debug, "accepted for compatibility; has no effect"),
+    Flag(.keepaliveTime, value: "DURATION", "accepted for compatibility; has no effect"),
+    Flag(.keepaliveTimeout, value: "DURATION", "accepted for compatibility; has no effect"),
+    Flag(.cacert, value: "FILE", "CA certificates that verify the servers; enables TLS"),
+    Flag(.cert, value: "FILE", "client certificate for TLS"),
+    Flag(.key, value: "FILE", "private key of --cert"),
+    Flag(.insecureTransport, "use plaintext if neither a scheme nor a certificate is given (default: true)"),
+    Flag(.insecureSkipTLSVerify, "do not verify server certificates; use only for tests"),
+    Flag(.user, value: "NAME[:PASSWORD]", "user for authentication; prompts if no password is given"),
+    Flag(.password, value: "PASSWORD", "password for authentication; --user is then only the name"),
+    Flag(.authJWTToken, value: "TOKEN", "authenticate with this token instead of --user"),
+    Flag(.discoverySRV, short: "d", value: "DOMAIN", "domain whose DNS SRV records list the endpoints"),
+    Flag(.discoverySRVName, value: "NAME", "suffix of the DNS SRV service name used by --discovery-srv"),
+    Flag(.insecureDiscovery, "accept SRV records of endpoints without TLS (default: true)"),
+    Flag(.help, short: "h", "show this help"),
   ]
 
   let endpoints: [Endpoint]
@@ -48,28 +48,28 @@ struct GlobalOptions {
   /// `protobuf`: whether the command supports protobuf output. `connects`: whether it contacts a server.
   init(_ given: ParsedLine, protobuf: Bool = false, connects: Bool = true) throws(Failure) {
     var line = given
-    for flag in GlobalOptions.flags where flag.name != "help" && given.bytes(flag.name) == nil {
-      let name = "ETCDCTL_" + flag.name.uppercased().map { $0 == "-" ? "_" : $0 }
+    for flag in GlobalOptions.flags where flag.name != .help && given.bytes(flag.name) == nil {
+      let name = "ETCDCTL_" + flag.name.rawValue.uppercased().map { $0 == "-" ? "_" : $0 }
       if let value = getenv(name), value.pointee != 0 {
         try line.set(flag, [UInt8](UnsafeRawBufferPointer(start: value, count: strlen(value))))
       }
     }
     security = try Security(line)
-    let list = try GlobalOptions.discovered(line) ?? line.text("endpoints") ?? "127.0.0.1:2379"
+    let list = try GlobalOptions.discovered(line) ?? line.text(.endpoints) ?? "127.0.0.1:2379"
     let plain: [Endpoint]
     do { plain = try Endpoint.list(list) } catch { throw .client(error) }
-    let formatName = line.text("write-out") ?? "simple"
+    let formatName = line.text(.writeOut) ?? "simple"
     isProtobuf = formatName == "protobuf"
     guard protobuf || !isProtobuf else { throw .feature("protobuf not supported as output format") }
     guard let format = isProtobuf ? .simple : OutputFormat(rawValue: formatName) else {
       throw .feature("unsupported output format")
     }
     self.format = format
-    hex = line.isOn("hex")
-    commandTimeout = try line.duration("command-timeout") ?? .seconds(5)
-    let dialTimeout = try line.duration("dial-timeout") ?? .seconds(2)
+    hex = line.isOn(.hex)
+    commandTimeout = try line.duration(.commandTimeout) ?? .seconds(5)
+    let dialTimeout = try line.duration(.dialTimeout) ?? .seconds(2)
     self.dialTimeout = dialTimeout == .zero ? commandTimeout : dialTimeout
-    _ = try (line.duration("keepalive-time"), line.duration("keepalive-timeout"))
+    _ = try (line.duration(.keepaliveTime), line.duration(.keepaliveTimeout))
     // This comes last because it may prompt for a password.
     let identity = connects ? try Caller.identity(line) : nil
     self.identity = identity
@@ -78,9 +78,9 @@ struct GlobalOptions {
 
   /// The endpoints in the domain's SRV records. Nil without --discovery-srv, or if all of them are ignored as insecure.
   private static func discovered(_ line: ParsedLine) throws(Failure) -> String? {
-    guard let domain = line.text("discovery-srv"), !domain.isEmpty else { return nil }
-    let found = try ServiceDiscovery.endpoints(of: domain, suffix: line.text("discovery-srv-name") ?? "")
-    guard line.text("insecure-discovery") == "false" else { return found.joined(separator: ",") }
+    guard let domain = line.text(.discoverySRV), !domain.isEmpty else { return nil }
+    let found = try ServiceDiscovery.endpoints(of: domain, suffix: line.text(.discoverySRVName) ?? "")
+    guard line.text(.insecureDiscovery) == "false" else { return found.joined(separator: ",") }
     for endpoint in found where endpoint.hasPrefix("http://") {
       StandardError.write("ignoring discovered insecure endpoint \"\(endpoint)\"\n")
     }
@@ -116,7 +116,7 @@ struct GlobalOptions {
   /// Creates a client for the given endpoints or, with --cluster, for all members of their cluster.
   func makeClient(forAll line: ParsedLine) throws(Failure) -> BlockingClient {
     let client = makeClient()
-    guard line.isOn("cluster") else { return client }
+    guard line.isOn(.cluster) else { return client }
     do {
       // The read is serializable because operators most need this command when the cluster has no leader.
       let urls = try client.members(linearizable: false).members.flatMap(\.clientURLs)
@@ -136,7 +136,7 @@ struct GlobalOptions {
   static func takesNextToken(_ token: [UInt8]) -> Bool {
     let text = String(decoding: token, as: UTF8.self)
     return flags.contains { flag in
-      !flag.isToggle && (text == "--" + flag.name || flag.short.map { text == "-\($0)" } ?? false)
+      !flag.isToggle && (text == "--\(flag.name)" || flag.short.map { text == "-\($0)" } ?? false)
     }
   }
 }

@@ -49,8 +49,8 @@ enum Help {
   private static func spelling(_ flag: Flag) -> String {
     let short = flag.short.map { "-\($0), " } ?? "    "
     switch flag.kind {
-    case .toggle: return short + "--" + flag.name
-    case .value(let placeholder): return short + "--" + flag.name + " " + placeholder
+    case .toggle: return "\(short)--\(flag.name)"
+    case .value(let placeholder): return "\(short)--\(flag.name) \(placeholder)"
     }
   }
 

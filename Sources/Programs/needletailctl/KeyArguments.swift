@@ -5,8 +5,8 @@ import NeedletailClient
 extension ParsedLine {
   /// Returns the range that the arguments and flags select, with etcdctl's rules and error messages.
   func keyRange(_ command: String) throws(Failure) -> KeyRange {
-    let isPrefix = isOn("prefix")
-    let isFrom = isOn("from-key")
+    let isPrefix = isOn(.prefix)
+    let isFrom = isOn(.fromKey)
     if isPrefix && isFrom {
       throw .arguments("`--prefix` and `--from-key` cannot be set at the same time, choose one")
     }

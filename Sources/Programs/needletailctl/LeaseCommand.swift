@@ -15,7 +15,7 @@ extension Command {
 
   static let leaseTimeToLive = Command(
     words: ["lease", "timetolive"], usage: "ID", summary: "Get lease information",
-    flags: [Flag("keys", "get keys attached to this lease")]
+    flags: [Flag(.keys, "get keys attached to this lease")]
   ) { line throws(Failure) in try LeaseCommand.timeToLive(line) }
 
   static let leaseList = Command(
@@ -24,7 +24,7 @@ extension Command {
 
   static let leaseKeepAlive = Command(
     words: ["lease", "keep-alive"], usage: "ID", summary: "Keeps leases alive (renew)",
-    flags: [Flag("once", "resets the keep-alive time to its original value and exits immediately")]
+    flags: [Flag(.once, "resets the keep-alive time to its original value and exits immediately")]
   ) { line throws(Failure) in try LeaseCommand.keepAlive(line) }
 }
 
@@ -53,7 +53,7 @@ enum LeaseCommand {
   static func timeToLive(_ line: ParsedLine) throws(Failure) {
     let id = try id(line, "lease timetolive command needs lease ID as argument")
     let (client, output) = try prepare(line)
-    let keys = line.isOn("keys")
+    let keys = line.isOn(.keys)
     do { output.timeToLive(try client.leaseTimeToLive(id, keys: keys), keys: keys) } catch { throw .client(error) }
   }
 
@@ -67,7 +67,7 @@ enum LeaseCommand {
   static func keepAlive(_ line: ParsedLine) throws(Failure) {
     let id = try id(line, "lease keep-alive command needs lease ID as argument")
     let (client, output) = try prepare(line)
-    if line.isOn("once") {
+    if line.isOn(.once) {
       let response: LeaseResponse
       do { response = try client.keepLeaseAlive(id) } catch { throw .client(error) }
       guard response.ttl > 0 else {

@@ -18,8 +18,8 @@ extension Command {
       It is also printed after a failure. To resume, run 'load FILE --skip N'.
       """,
     flags: [
-      Flag("skip", value: "N", "skip the first N lines"),
-      Flag("window", value: "N", "maximum number of requests in flight (default: 1024)"),
+      Flag(.skip, value: "N", "skip the first N lines"),
+      Flag(.window, value: "N", "maximum number of requests in flight (default: 1024)"),
     ]
   ) { line throws(Failure) in try LoadCommand.run(line) }
 }
@@ -30,11 +30,11 @@ enum LoadCommand {
     guard let path = line.arguments.first, line.arguments.count == 1 else {
       throw .arguments("load command needs one argument: a file, or - for standard input")
     }
-    let skip = try line.number("skip") ?? 0
-    let window = try line.number("window") ?? Int64(FrameLimits.streams)
-    guard skip >= 0 else { throw .badFlag("skip", line.bytes("skip") ?? [], "must not be negative") }
+    let skip = try line.number(.skip) ?? 0
+    let window = try line.number(.window) ?? Int64(FrameLimits.streams)
+    guard skip >= 0 else { throw .badFlag(.skip, line.bytes(.skip) ?? [], "must not be negative") }
     guard window > 0, window <= 1 << 20 else {
-      throw .badFlag("window", line.bytes("window") ?? [], "must be between 1 and 1048576")
+      throw .badFlag(.window, line.bytes(.window) ?? [], "must be between 1 and 1048576")
     }
     let file = try InputFile(path)
     let loader = try Loader(file, window: Int(window), timeout: options.commandTimeout) { () throws(Failure) in

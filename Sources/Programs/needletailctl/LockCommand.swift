@@ -12,13 +12,13 @@ extension Command {
       and ETCD_LOCK_REV. Put -- before a program that has flags:
         needletailctl lock NAME -- sh -c 'echo "$ETCD_LOCK_KEY"'
       """,
-    flags: [Flag("ttl", value: "SECONDS", "TTL of the lock's lease (default: 10)")]
+    flags: [Flag(.ttl, value: "SECONDS", "TTL of the lock's lease (default: 10)")]
   ) { line throws(Failure) in try LockCommand.lock(line) }
 
   static let elect = Command(
     words: ["elect"], usage: "NAME [PROPOSAL]", summary: "Observes and participates in leader election",
     details: "Waits for leadership, prints the leader key and the proposal, and leads until SIGINT or SIGTERM.",
-    flags: [Flag("listen", short: "l", "observation mode")]
+    flags: [Flag(.listen, short: "l", "observation mode")]
   ) { line throws(Failure) in try LockCommand.elect(line) }
 }
 
@@ -28,7 +28,7 @@ enum LockCommand {
       throw .arguments("lock takes a lock name argument and an optional command to execute")
     }
     let program = Array(line.arguments.dropFirst())
-    let ttl = try line.number("ttl") ?? 10
+    let ttl = try line.number(.ttl) ?? 10
     try perform(line) { (client, output) throws(ClientError) in
       let session = try await Session(client, ttl: ttl)
       let lock = try await Lock.acquire(String(decoding: name, as: UTF8.self), session)
@@ -56,7 +56,7 @@ enum LockCommand {
     }
     let name = String(decoding: first, as: UTF8.self)
     let proposal = line.arguments.count == 2 ? line.arguments[1] : nil
-    if line.isOn("listen") {
+    if line.isOn(.listen) {
       guard proposal == nil else { throw .arguments("proposal given but -l is set") }
       return try perform(line) { (client, output) throws(ClientError) in
         do {

@@ -14,11 +14,11 @@ extension Command {
   ) { line throws(Failure) in try MemberCommand.list(line) }
 
   private static let peerURLs = Flag(
-    "peer-urls", value: "URLS", "comma separated peer URLs of the member")
+    .peerURLs, value: "URLS", "comma separated peer URLs of the member")
 
   static let memberAdd = Command(
     words: ["member", "add"], usage: "NAME --peer-urls=URLS", summary: "Adds a member into the cluster",
-    flags: [peerURLs, Flag("learner", "indicates if the new member is raft learner")]
+    flags: [peerURLs, Flag(.learner, "indicates if the new member is raft learner")]
   ) { line throws(Failure) in try MemberCommand.add(line) }
 
   static let memberRemove = Command(
@@ -42,7 +42,7 @@ extension Command {
     words: ["defrag"], usage: "",
     summary: "Defragments the storage of the members with the given endpoints",
     details: "Returns free space to the file system. Reads and writes are not blocked.",
-    flags: [Flag("cluster", "use all endpoints from the cluster member list")]
+    flags: [Flag(.cluster, "use all endpoints from the cluster member list")]
   ) { line throws(Failure) in try MemberCommand.defrag(line) }
 }
 
@@ -65,7 +65,7 @@ enum MemberCommand {
     }
     var request = MemberAddRequest()
     request.peerURLs = try urls(line)
-    request.isLearner = line.isOn("learner")
+    request.isLearner = line.isOn(.learner)
     let (response, options) = try ask(line, .memberAdd, request) {
       "Member \(String($0.added?.id ?? 0, radix: 16)) added to cluster"
     }
@@ -160,7 +160,7 @@ enum MemberCommand {
   }
 
   private static func urls(_ line: ParsedLine) throws(Failure) -> [String] {
-    let urls = (line.text("peer-urls") ?? "").split(separator: ",").map(String.init)
+    let urls = (line.text(.peerURLs) ?? "").split(separator: ",").map(String.init)
     guard !urls.isEmpty else { throw .arguments("member peer urls not provided") }
     return urls
   }

@@ -12,20 +12,20 @@ extension Command {
       The global TLS flags also apply to the destination, unless --dest-cacert or --dest-cert is given.
       """,
     flags: [
-      Flag("prefix", value: "PREFIX", "mirror only keys that begin with PREFIX"),
-      Flag("dest-prefix", value: "PREFIX", "replace --prefix with this prefix at the destination"),
-      Flag("no-dest-prefix", "remove --prefix from the keys at the destination"),
-      Flag("rev", value: "REVISION", "skip the initial copy, and mirror changes from this revision"),
-      Flag("dest-user", value: "NAME[:PASSWORD]", "user at the destination; --user applies only to the source"),
-      Flag("dest-password", value: "PASSWORD", "password at the destination; --dest-user is then only the name"),
-      Flag("dest-cacert", value: "FILE", "CA certificates that verify the destination; enables TLS"),
-      Flag("dest-cert", value: "FILE", "client certificate for the destination"),
-      Flag("dest-key", value: "FILE", "private key of --dest-cert"),
-      Flag("dest-insecure-transport", "use plaintext if DESTINATION has no scheme (default: as for the source)"),
+      Flag(.prefix, value: "PREFIX", "mirror only keys that begin with PREFIX"),
+      Flag(.destPrefix, value: "PREFIX", "replace --prefix with this prefix at the destination"),
+      Flag(.noDestPrefix, "remove --prefix from the keys at the destination"),
+      Flag(.rev, value: "REVISION", "skip the initial copy, and mirror changes from this revision"),
+      Flag(.destUser, value: "NAME[:PASSWORD]", "user at the destination; --user applies only to the source"),
+      Flag(.destPassword, value: "PASSWORD", "password at the destination; --dest-user is then only the name"),
+      Flag(.destCacert, value: "FILE", "CA certificates that verify the destination; enables TLS"),
+      Flag(.destCert, value: "FILE", "client certificate for the destination"),
+      Flag(.destKey, value: "FILE", "private key of --dest-cert"),
+      Flag(.destInsecureTransport, "use plaintext if DESTINATION has no scheme (default: as for the source)"),
     ]
   ) { line throws(Failure) in
     let mirror = try Mirror(line)
-    try mirror.run(from: try line.number("rev") ?? 0)
+    try mirror.run(from: try line.number(.rev) ?? 0)
   }
 }
 
@@ -46,14 +46,14 @@ private final class Mirror {
   init(_ line: ParsedLine) throws(Failure) {
     guard line.arguments.count == 1 else { throw .arguments("make-mirror takes one destination argument") }
     let options = try GlobalOptions(line)
-    prefix = line.bytes("prefix") ?? []
-    let given = line.bytes("dest-prefix") ?? []
-    guard given.isEmpty || !line.isOn("no-dest-prefix") else {
+    prefix = line.bytes(.prefix) ?? []
+    let given = line.bytes(.destPrefix) ?? []
+    guard given.isEmpty || !line.isOn(.noDestPrefix) else {
       throw .arguments("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
     }
-    newPrefix = given.isEmpty && !line.isOn("no-dest-prefix") ? prefix : given
+    newPrefix = given.isEmpty && !line.isOn(.noDestPrefix) ? prefix : given
     let security = try options.security.forDestination(line)
-    let identity = try Caller.identity(line, user: "dest-user", password: "dest-password")
+    let identity = try Caller.identity(line, user: .destUser, password: .destPassword)
     do {
       let others = try Endpoint.list(String(decoding: line.arguments[0], as: UTF8.self))
       (source, destination) = (options.makeClient(), options.makeClient(of: others, as: identity, security))

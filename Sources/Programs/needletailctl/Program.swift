@@ -17,7 +17,7 @@ enum Program {
       let (command, rest) = try Command.find(arguments) ?? (.root, arguments)
       let line = try command.parse(rest)
       Secrets.hide(line, of: command)
-      if line.isOn("help"), !command.words.isEmpty {
+      if line.isOn(.help), !command.words.isEmpty {
         StandardOutput.write(Help.text(for: command))
       } else {
         try command.run(line)

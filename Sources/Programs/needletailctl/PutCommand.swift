@@ -14,10 +14,10 @@ extension Command {
         needletailctl put KEY -- -value
       """,
     flags: [
-      Flag("prev-kv", "return the previous key-value pair before modification"),
-      Flag("ignore-value", "updates the key using its current value"),
-      Flag("ignore-lease", "updates the key using its current lease"),
-      Flag("lease", value: "ID", "lease ID (in hexadecimal) to attach to the key"),
+      Flag(.prevKV, "return the previous key-value pair before modification"),
+      Flag(.ignoreValue, "updates the key using its current value"),
+      Flag(.ignoreLease, "updates the key using its current lease"),
+      Flag(.lease, value: "ID", "lease ID (in hexadecimal) to attach to the key"),
     ]
   ) { line throws(Failure) in try PutCommand.run(line) }
 }
@@ -36,7 +36,7 @@ enum PutCommand {
 
   /// `readsInput`: whether a missing value is read from standard input. In a transaction script it is an error.
   static func request(_ line: ParsedLine, readsInput: Bool = true) throws(Failure) -> PutRequest {
-    let ignoreValue = line.isOn("ignore-value")
+    let ignoreValue = line.isOn(.ignoreValue)
     if ignoreValue && line.arguments.count > 1 {
       throw .arguments("put command needs only 1 argument when 'ignore-value' is set")
     }
@@ -46,7 +46,7 @@ enum PutCommand {
       throw noValue
     }
     var lease: Int64 = 0
-    if let text = line.bytes("lease") {
+    if let text = line.bytes(.lease) {
       guard let id = Int64(String(decoding: text, as: UTF8.self), radix: 16) else {
         throw .arguments("bad lease ID (\(String(decoding: text, as: UTF8.self))): expected a hexadecimal number")
       }
@@ -56,9 +56,9 @@ enum PutCommand {
     let value = line.arguments.count == 2 ? line.arguments[1] : ignoreValue ? [] : try inputValue()
     var request = PutRequest(key: key, value: value)
     request.lease = lease
-    request.prevKV = line.isOn("prev-kv")
+    request.prevKV = line.isOn(.prevKV)
     request.ignoreValue = ignoreValue
-    request.ignoreLease = line.isOn("ignore-lease")
+    request.ignoreLease = line.isOn(.ignoreLease)
     return request
   }
 

@@ -31,8 +31,8 @@ extension Command {
     summary: "Grants a key to a role",
     details: "With END, the permission covers the range [KEY, END).",
     flags: [
-      Flag("prefix", "grant a prefix permission"),
-      Flag("from-key", "grant a permission of keys that are greater than or equal to the given key using byte compare"),
+      Flag(.prefix, "grant a prefix permission"),
+      Flag(.fromKey, "grant a permission of keys that are greater than or equal to the given key using byte compare"),
     ]
   ) { line throws(Failure) in try RoleCommand.grant(line) }
 
@@ -40,9 +40,9 @@ extension Command {
     words: ["role", "revoke-permission"], usage: "ROLE KEY [END]", summary: "Revokes a key from a role",
     details: "Specify the key or range exactly as it was granted. Part of a range cannot be revoked.",
     flags: [
-      Flag("prefix", "revoke a prefix permission"),
+      Flag(.prefix, "revoke a prefix permission"),
       Flag(
-        "from-key", "revoke a permission of keys that are greater than or equal to the given key using byte compare"),
+        .fromKey, "revoke a permission of keys that are greater than or equal to the given key using byte compare"),
     ]
   ) { line throws(Failure) in try RoleCommand.revoke(line) }
 }
@@ -97,7 +97,7 @@ enum RoleCommand {
   private static func keys(
     _ line: ParsedLine, _ words: ArraySlice<[UInt8]>
   ) throws(Failure) -> (key: [UInt8], end: [UInt8]) {
-    let (isPrefix, isFrom) = (line.isOn("prefix"), line.isOn("from-key"))
+    let (isPrefix, isFrom) = (line.isOn(.prefix), line.isOn(.fromKey))
     guard !isPrefix || !isFrom else { throw .arguments("--from-key and --prefix flags are mutually exclusive") }
     let key = words.first ?? []
     if words.count == 2, isPrefix || isFrom {

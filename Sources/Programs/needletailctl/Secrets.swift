@@ -5,8 +5,8 @@ import CArguments
 
 enum Secrets {
   /// The flags whose value is a secret, and the user flags, whose value may have a password after a colon.
-  private static let flags = ["password", "auth-jwt-token", "new-user-password", "dest-password"]
-  private static let users = ["user", "dest-user"]
+  private static let flags: [FlagName] = [.password, .authJWTToken, .newUserPassword, .destPassword]
+  private static let users: [FlagName] = [.user, .destUser]
 
   static func hide(_ line: ParsedLine, of command: Command) {
     var secrets = flags.compactMap(line.bytes) + users.compactMap(line.bytes).map(password)

@@ -4,6 +4,14 @@ import NeedletailClient
 import NeedletailTLS
 
 struct Security {
+  /// The flags that name one cluster's TLS files.
+  private struct FileFlags {
+    let authorities, certificate, key: FlagName
+
+    static let global = FileFlags(authorities: .cacert, certificate: .cert, key: .key)
+    static let destination = FileFlags(authorities: .destCacert, certificate: .destCert, key: .destKey)
+  }
+
   private let configuration: TLSConfiguration
   private let client: ClientSecurity?
   /// Endpoints without a scheme use plaintext, and `client` applies only to those with a TLS scheme.
@@ -12,16 +20,16 @@ struct Security {
   /// An endpoint's scheme takes precedence. An endpoint without one uses TLS if a TLS file is given or
   /// --insecure-transport is false.
   init(_ line: ParsedLine) throws(Failure) {
-    let files = try Security.files(line, prefix: "")
+    let files = try Security.files(line, .global)
     var configuration = files ?? TLSConfiguration()
-    configuration.acceptsAnyServer = line.isOn("insecure-skip-tls-verify")
+    configuration.acceptsAnyServer = line.isOn(.insecureSkipTLSVerify)
     // With secure discovery, server certificates must match the discovery domain.
-    if line.text("insecure-discovery") == "false" { configuration.serverName = line.text("discovery-srv") }
+    if line.text(.insecureDiscovery) == "false" { configuration.serverName = line.text(.discoverySRV) }
     try self.init(
-      configuration, prefix: "", requiresTLSScheme: files == nil && line.text("insecure-transport") != "false")
+      configuration, .global, requiresTLSScheme: files == nil && line.text(.insecureTransport) != "false")
   }
 
-  private init(_ configuration: TLSConfiguration, prefix: String, requiresTLSScheme: Bool) throws(Failure) {
+  private init(_ configuration: TLSConfiguration, _ flags: FileFlags, requiresTLSScheme: Bool) throws(Failure) {
     (self.configuration, self.requiresTLSScheme) = (configuration, requiresTLSScheme)
     let hasFiles = configuration.authorities != nil || configuration.certificate != nil
     guard !requiresTLSScheme || hasFiles || configuration.acceptsAnyServer || configuration.serverName != nil else {
@@ -29,30 +37,31 @@ struct Security {
       return
     }
     do throws(TLSFileError) {
-      client = try ClientSecurity(configuration, flags: ("--\(prefix)cacert", "--\(prefix)cert", "--\(prefix)key"))
+      client = try ClientSecurity(
+        configuration, flags: ("--\(flags.authorities)", "--\(flags.certificate)", "--\(flags.key)"))
     } catch { throw .arguments(error.description) }
   }
 
   /// For make-mirror. Files for the destination replace all global TLS flags, which otherwise apply to both clusters.
   func forDestination(_ line: ParsedLine) throws(Failure) -> Security {
-    if let files = try Security.files(line, prefix: "dest-") {
-      return try Security(files, prefix: "dest-", requiresTLSScheme: false)
+    if let files = try Security.files(line, .destination) {
+      return try Security(files, .destination, requiresTLSScheme: false)
     }
-    guard line.text("dest-insecure-transport") != nil else { return self }
-    return try Security(configuration, prefix: "", requiresTLSScheme: line.isOn("dest-insecure-transport"))
+    guard line.text(.destInsecureTransport) != nil else { return self }
+    return try Security(configuration, .global, requiresTLSScheme: line.isOn(.destInsecureTransport))
   }
 
   /// Nil if none of the three flags is given.
-  private static func files(_ line: ParsedLine, prefix: String) throws(Failure) -> TLSConfiguration? {
-    for name in ["cert", "key", "cacert"] where line.text(prefix + name) == "" {
-      throw .arguments("empty string is passed to --\(prefix)\(name) option")
+  private static func files(_ line: ParsedLine, _ flags: FileFlags) throws(Failure) -> TLSConfiguration? {
+    for name in [flags.certificate, flags.key, flags.authorities] where line.text(name) == "" {
+      throw .arguments("empty string is passed to --\(name) option")
     }
     var configuration = TLSConfiguration()
-    configuration.authorities = line.text(prefix + "cacert")
-    configuration.certificate = line.text(prefix + "cert")
-    configuration.key = line.text(prefix + "key")
+    configuration.authorities = line.text(flags.authorities)
+    configuration.certificate = line.text(flags.certificate)
+    configuration.key = line.text(flags.key)
     guard (configuration.certificate == nil) == (configuration.key == nil) else {
-      throw .arguments("--\(prefix)cert and --\(prefix)key must both be given")
+      throw .arguments("--\(flags.certificate) and --\(flags.key) must both be given")
     }
     return configuration.authorities == nil && configuration.certificate == nil ? nil : configuration
   }

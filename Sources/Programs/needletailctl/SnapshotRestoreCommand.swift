@@ -23,21 +23,21 @@ extension Command {
       member/snap/db: it lacks the newest acknowledged writes if etcd was killed or is running.
       """,
     flags: [
-      Flag("data-dir", value: "DIR", "data directory to create (default: ./NAME.needletail)"),
-      Flag("name", value: "NAME", "name of this member (default: default)"),
-      Flag("skip-hash-check", "do not verify the file's SHA-256"),
-      Flag("bump-revision", value: "N", "increase the revision by N, so that clients never see it decrease"),
-      Flag("mark-compacted", "mark earlier revisions as compacted; required with --bump-revision"),
-      Flag("wal-dir", value: "DIR", "separate directory for the write-ahead log"),
-      Flag("initial-cluster", value: "LIST", "all members as comma-separated NAME=URL (default: only this member)"),
-      Flag("initial-cluster-token", value: "TOKEN", "token that identifies the new cluster (default: etcd-cluster)"),
-      Flag("initial-advertise-peer-urls", value: "LIST", "peer URLs of this member (default: http://localhost:2380)"),
+      Flag(.dataDir, value: "DIR", "data directory to create (default: ./NAME.needletail)"),
+      Flag(.name, value: "NAME", "name of this member (default: default)"),
+      Flag(.skipHashCheck, "do not verify the file's SHA-256"),
+      Flag(.bumpRevision, value: "N", "increase the revision by N, so that clients never see it decrease"),
+      Flag(.markCompacted, "mark earlier revisions as compacted; required with --bump-revision"),
+      Flag(.walDir, value: "DIR", "separate directory for the write-ahead log"),
+      Flag(.initialCluster, value: "LIST", "all members as comma-separated NAME=URL (default: only this member)"),
+      Flag(.initialClusterToken, value: "TOKEN", "token that identifies the new cluster (default: etcd-cluster)"),
+      Flag(.initialAdvertisePeerURLs, value: "LIST", "peer URLs of this member (default: http://localhost:2380)"),
     ]
   ) { line throws(Failure) in
     let path = try SnapshotCommand.file(line, "restore")
-    let name = line.text("name") ?? "default"
+    let name = line.text(.name) ?? "default"
     guard !name.isEmpty, !name.contains("/") else { throw Failure.message("--name must not be empty or contain '/'") }
-    let directory = line.text("data-dir") ?? "./\(name).needletail"
+    let directory = line.text(.dataDir) ?? "./\(name).needletail"
     guard !directory.isEmpty else { throw Failure.message("--data-dir must not be empty") }
     var bar = SnapshotBar("read")
     let options = try restoreOptions(line)
@@ -90,29 +90,29 @@ extension Command {
 
   private static func restoreOptions(_ line: ParsedLine) throws(Failure) -> RestoreOptions {
     var options = RestoreOptions()
-    options.skipsHashCheck = line.isOn("skip-hash-check")
-    options.log = line.text("wal-dir")
+    options.skipsHashCheck = line.isOn(.skipHashCheck)
+    options.log = line.text(.walDir)
     options.cluster = try plan(line)
-    if let text = line.bytes("bump-revision") {
+    if let text = line.bytes(.bumpRevision) {
       guard let count = UInt64(String(decoding: text, as: UTF8.self)) else {
-        throw .badFlag("bump-revision", text, "expected a number of revisions")
+        throw .badFlag(.bumpRevision, text, "expected a number of revisions")
       }
       options.revisionBump = count
     }
-    guard line.isOn("mark-compacted") == (options.revisionBump > 0) else {
+    guard line.isOn(.markCompacted) == (options.revisionBump > 0) else {
       throw .arguments("--mark-compacted required if --bump-revision > 0")
     }
     return options
   }
 
   private static func plan(_ line: ParsedLine) throws(Failure) -> ClusterPlan {
-    func list(_ name: String) -> [String]? { line.text(name)?.split(separator: ",").map(String.init) }
+    func list(_ name: FlagName) -> [String]? { line.text(name)?.split(separator: ",").map(String.init) }
     var plan = ClusterPlan()
-    plan.name = line.text("name") ?? plan.name
-    plan.token = line.text("initial-cluster-token") ?? plan.token
-    plan.peerURLs = list("initial-advertise-peer-urls") ?? plan.peerURLs
+    plan.name = line.text(.name) ?? plan.name
+    plan.token = line.text(.initialClusterToken) ?? plan.token
+    plan.peerURLs = list(.initialAdvertisePeerURLs) ?? plan.peerURLs
     do throws(ClusterPlanError) {
-      plan.initialMembers = try ClusterPlan.initialMembers(list("initial-cluster") ?? [])
+      plan.initialMembers = try ClusterPlan.initialMembers(list(.initialCluster) ?? [])
     } catch {
       throw Failure.message("--initial-cluster: \(error)")
     }

@@ -20,7 +20,7 @@ extension Command {
       (its constant is a lease ID in hexadecimal); OP is one of = != < >. Requests are get, put and del with their flags.
       Quoted text uses Go's escape sequences.
       """,
-    flags: [Flag("interactive", short: "i", "input transaction in interactive mode")]
+    flags: [Flag(.interactive, short: "i", "input transaction in interactive mode")]
   ) { line throws(Failure) in try TxnCommand.run(line) }
 }
 
@@ -30,7 +30,7 @@ enum TxnCommand {
     let options = try GlobalOptions(line, protobuf: true)
     if options.format == .table { throw KeyValueOutput.noTable }
     let input = try InputFile([UInt8(ascii: "-")])
-    let prompts = line.isOn("interactive")
+    let prompts = line.isOn(.interactive)
     var request = TxnRequest()
     prompt("compares:", prompts)
     while let text = try nextLine(input) { request.comparisons.append(try TxnScript.comparison(text)) }

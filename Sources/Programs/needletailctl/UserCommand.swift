@@ -5,14 +5,14 @@ import NeedletailMessages
 
 extension Command {
   private static let interactive = Flag(
-    "interactive", "prompt for the password; if false, read one line of standard input (default: true)")
+    .interactive, "prompt for the password; if false, read one line of standard input (default: true)")
 
   static let userAdd = Command(
     words: ["user", "add"], usage: "NAME[:PASSWORD]", summary: "Adds a new user",
     details: "Prompts for the password if none is given.",
     flags: [
-      interactive, Flag("new-user-password", value: "PASSWORD", "password of the new user; NAME is then only the name"),
-      Flag("no-password", "create a user that authenticates only by the common name of a client certificate"),
+      interactive, Flag(.newUserPassword, value: "PASSWORD", "password of the new user; NAME is then only the name"),
+      Flag(.noPassword, "create a user that authenticates only by the common name of a client certificate"),
     ]
   ) { line throws(Failure) in try UserCommand.add(line) }
 
@@ -25,7 +25,7 @@ extension Command {
 
   static let userGet = Command(
     words: ["user", "get"], usage: "NAME", summary: "Gets detailed information of a user",
-    flags: [Flag("detail", "show permissions of roles granted to the user")]
+    flags: [Flag(.detail, "show permissions of roles granted to the user")]
   ) { line throws(Failure) in try UserCommand.get(line) }
 
   static let userList = Command(
@@ -57,9 +57,9 @@ enum UserCommand {
   static func add(_ line: ParsedLine) throws(Failure) {
     var request = UserAddRequest()
     request.name = try line.name("user add command requires user name as its argument")
-    if line.isOn("no-password") {
+    if line.isOn(.noPassword) {
       request.options = UserAddOptions(noPassword: true)
-    } else if let password = line.bytes("new-user-password"), !password.isEmpty {
+    } else if let password = line.bytes(.newUserPassword), !password.isEmpty {
       request.password = try PasswordInput.text(password)
     } else {
       let (name, password) = Caller.split(request.name)
@@ -78,12 +78,12 @@ enum UserCommand {
   }
 
   private static func newPassword(_ line: ParsedLine, _ user: String) throws(Failure) -> String {
-    try PasswordInput.promptForNew(of: user, isInteractive: line.text("interactive") != "false")
+    try PasswordInput.promptForNew(of: user, isInteractive: line.text(.interactive) != "false")
   }
 
   static func get(_ line: ParsedLine) throws(Failure) {
     let name = try line.name("user get command requires user name as its argument")
-    let isDetailed = line.isOn("detail")
+    let isDetailed = line.isOn(.detail)
     let options = try GlobalOptions(line, protobuf: true)
     let output = try AccessOutput(options, hasFields: isDetailed)
     let client = options.makeClient()

@@ -20,16 +20,16 @@ extension Command {
         progress
         cancel NUMBER     cancels a watch; watches are numbered from 1 in order of creation
       """,
-    flags: WatchCommand.flags + [Flag("interactive", short: "i", "interactive mode")]
+    flags: WatchCommand.flags + [Flag(.interactive, short: "i", "interactive mode")]
   ) { line throws(Failure) in try WatchCommand.run(line) }
 }
 
 enum WatchCommand {
   static let flags = [
-    Flag("prefix", "watch all keys that begin with KEY"),
-    Flag("rev", value: "REVISION", "revision to start watching at (0: now)"),
-    Flag("prev-kv", "also print the key-value pair before the event"),
-    Flag("progress-notify", "request periodic progress notifications while the watch is idle"),
+    Flag(.prefix, "watch all keys that begin with KEY"),
+    Flag(.rev, value: "REVISION", "revision to start watching at (0: now)"),
+    Flag(.prevKV, "also print the key-value pair before the event"),
+    Flag(.progressNotify, "request periodic progress notifications while the watch is idle"),
   ]
 
   static func run(_ line: ParsedLine) throws(Failure) {
@@ -38,7 +38,7 @@ enum WatchCommand {
     let environment = try WatchEnvironment()
     let output = WatchOutput(format: options.format, isProtobuf: options.isProtobuf, hex: options.hex)
     let loop = WatchLoop(options.makeClient(), output)
-    if line.isOn("interactive") {
+    if line.isOn(.interactive) {
       try loop.runInteractively(environment)
     } else {
       loop.begin(try WatchLine(line, environment))
@@ -91,14 +91,14 @@ struct WatchLine {
       program = keys[2...] + program
       keys = Array(keys[..<2])
     }
-    if line.isOn("prefix"), keys.count == 2 {
+    if line.isOn(.prefix), keys.count == 2 {
       throw .arguments("`range_end` and `--prefix` are mutually exclusive")
     }
     let end = keys.count == 2 ? keys[1] : []
-    var request = WatchRequest(line.isOn("prefix") ? .prefix(key) : end.isEmpty ? .key(key) : .range(key, end: end))
-    request.startRevision = try line.number("rev") ?? 0
-    request.prevKV = line.isOn("prev-kv")
-    request.progressNotify = line.isOn("progress-notify")
+    var request = WatchRequest(line.isOn(.prefix) ? .prefix(key) : end.isEmpty ? .key(key) : .range(key, end: end))
+    request.startRevision = try line.number(.rev) ?? 0
+    request.prevKV = line.isOn(.prevKV)
+    request.progressNotify = line.isOn(.progressNotify)
     self.request = request
     self.program = program
   }

@@ -1,0 +1,50 @@
+// The spelling of every flag. Commands declare and read their flags by these cases, so a misspelt name does not compile.
+
+enum FlagName: String, CaseIterable, CustomStringConvertible {
+  case cacert, cert, cluster, consistency, debug, detail, endpoints, help, hex, interactive, key, keys, learner
+  case lease, limit, listen, load, name, once, order, password, physical, prefix, rev, skip, ttl, user, version
+  case window
+  case authJWTToken = "auth-jwt-token"
+  case autoCompact = "auto-compact"
+  case autoDefrag = "auto-defrag"
+  case bumpRevision = "bump-revision"
+  case commandTimeout = "command-timeout"
+  case countOnly = "count-only"
+  case dataDir = "data-dir"
+  case destCacert = "dest-cacert"
+  case destCert = "dest-cert"
+  case destInsecureTransport = "dest-insecure-transport"
+  case destKey = "dest-key"
+  case destPassword = "dest-password"
+  case destPrefix = "dest-prefix"
+  case destUser = "dest-user"
+  case dialTimeout = "dial-timeout"
+  case discoverySRV = "discovery-srv"
+  case discoverySRVName = "discovery-srv-name"
+  case fromKey = "from-key"
+  case ignoreLease = "ignore-lease"
+  case ignoreValue = "ignore-value"
+  case initialAdvertisePeerURLs = "initial-advertise-peer-urls"
+  case initialCluster = "initial-cluster"
+  case initialClusterToken = "initial-cluster-token"
+  case insecureDiscovery = "insecure-discovery"
+  case insecureSkipTLSVerify = "insecure-skip-tls-verify"
+  case insecureTransport = "insecure-transport"
+  case keepaliveTime = "keepalive-time"
+  case keepaliveTimeout = "keepalive-timeout"
+  case keysOnly = "keys-only"
+  case markCompacted = "mark-compacted"
+  case newUserPassword = "new-user-password"
+  case noDestPrefix = "no-dest-prefix"
+  case noPassword = "no-password"
+  case peerURLs = "peer-urls"
+  case prevKV = "prev-kv"
+  case printValueOnly = "print-value-only"
+  case progressNotify = "progress-notify"
+  case skipHashCheck = "skip-hash-check"
+  case sortBy = "sort-by"
+  case walDir = "wal-dir"
+  case writeOut = "write-out"
+
+  var description: String { rawValue }
+}
