@@ -119,7 +119,6 @@ struct ForeignPagesTests {
     var rejected = 0
     try database.withSnapshot { view in
       for key in patient.entries.keys {
-        // The value is compared: the optimiser frees an unused array before it has filled it.
         do {
           let value = try view.tree(tree).value(key)
           #expect(value == patient.entries[key])

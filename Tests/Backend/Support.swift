@@ -67,6 +67,8 @@ extension WriteBatch {
 }
 
 extension TreeView {
+  /// Not inlined: if the caller discards the array, Swift 6.3 may free it before filling it.
+  @inline(never)
   func value(_ key: [UInt8]) throws -> [UInt8]? { try key.withUnsafeBytes { try get($0).map { [UInt8]($0) } } }
   func rank(_ key: [UInt8]) throws -> UInt64 { try key.withUnsafeBytes { try rank($0) } }
 }
