@@ -36,7 +36,7 @@ struct Leases {
   private var unsettled: [Int64: UInt64] = [:]
   /// The arrival times of the requests that are being authorized.
   private var authorizing: [UInt64] = []
-  private var listing: [ReplyAddress] = []
+  var listings = LeaseListings()
   private var expiry = Expiry.idle(until_ns: 0)
   private var checkpointDue_ns: UInt64
   /// Leases that the checkpoint in progress has not reached.
@@ -51,17 +51,17 @@ struct Leases {
     restart(now_ns: now_ns)
   }
 
-  var isIdle: Bool { waiting.isEmpty && authorizing.isEmpty && listing.isEmpty }
+  var isIdle: Bool { waiting.isEmpty && authorizing.isEmpty && listings.isEmpty }
   /// Without leases and requests, a turn has nothing to do here.
   var isUnused: Bool { isIdle && table.count == 0 }
-  var hasWaiting: Bool { !waiting.isEmpty }
+  var hasWaiting: Bool { !waiting.isEmpty || !listings.isEmpty }
   /// A new request need not wait for an earlier request or an unapplied entry.
   var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
 
   /// When the next request timeout, lease expiry or lease checkpoint is due. It is `mutating` only to keep the compiler
   /// from copying the whole struct for the call.
   mutating func nextDeadline_ns(isLeading: Bool) -> UInt64? {
-    let requests_ns = waiting.isEmpty ? nil : scan.due_ns
+    let requests_ns = earlier(waiting.isEmpty ? nil : scan.due_ns, listings.nextDeadline_ns)
     guard isLeading, let first_ns = table.firstDeadline_ns else { return requests_ns }
     let expiry_ns =
       switch expiry {
@@ -75,14 +75,18 @@ struct Leases {
 
   /// Restarts every lease's deadline, because this member does not know the renewals of an earlier leader.
   mutating func restart(with loaded: LeaseTable? = nil, now_ns: UInt64) {
-    if let loaded { (table, unsettled) = (loaded, [:]) }
+    if let loaded { (table, unsettled, listings.lastChange) = (loaded, [:], 0) }
     table.restart(from_ns: now_ns + options.leases.grace_ms * 1_000_000)
     (expiry, uncheckpointed) = (.idle(until_ns: 0), [])
   }
 
-  mutating func willApply(_ list: ProposalList) {
+  /// Requests must see the grants and revocations among these entries. With other voters, the ReadIndex round of a
+  /// request about one lease ensures that. A sole voter runs no rounds, and neither does a listing.
+  mutating func willApply(_ list: ProposalList, isSoleVoter: Bool) {
     for proposal in list {
-      if let lease = Command.lease(changedBy: proposal.bytes) { unsettled[lease] = proposal.pointee.index }
+      guard let lease = Command.lease(changedBy: proposal.bytes) else { continue }
+      listings.lastChange = proposal.pointee.index
+      if isSoleVoter { unsettled[lease] = proposal.pointee.index }
     }
   }
 
@@ -168,19 +172,17 @@ struct Leases {
     return LeaseCheckpointRequest([LeaseCheckpoint(id: asked.id, remainingTTL: 0)])
   }
 
-  mutating func addListing(_ reply: ReplyAddress) { listing.append(reply) }
-
   /// Serves the waiting requests for the list of leases. All requests of a turn share one copy of the table.
-  mutating func list(_ header: ResponseHeader, _ effects: inout Effects) {
-    guard !listing.isEmpty else { return }
-    effects.append(.serve(.leaseList(listing, table.expiries, header)))
-    listing = []
+  mutating func list(applied: UInt64, _ header: ResponseHeader, _ effects: inout Effects) {
+    let replies = listings.take(through: applied)
+    if !replies.isEmpty { effects.append(.serve(.leaseList(replies, table.expiries, header))) }
   }
 
   mutating func expireRequests(now_ns: UInt64, _ effects: inout Effects) {
     if case .confirming(_, let since_ns) = expiry, now_ns >= since_ns + options.requestTimeout_ns {
       expiry = .idle(until_ns: 0)
     }
+    listings.expire(now_ns: now_ns, &effects)
     guard scan.begin(now_ns) else { return }
     for waiter in waiting.remove(where: { $0.request.deadline_ns <= now_ns }) {
       endUndoing(waiter.lease)

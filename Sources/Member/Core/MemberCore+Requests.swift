@@ -9,7 +9,7 @@ extension MemberCore {
     case _ where request.target != nil && request.target != identity.memberID: forwarding.add(request, &effects)
     case .hashKV: effects.append(.serve(.peerRequest(request)))
     case .snapshot: serveSnapshot(request, &effects)
-    case .leaseLeases: leases.addListing(request.reply)
+    case .leaseLeases: leases.listings.add(request, &effects)
     case .leaseKeepAlive, .leaseTimeToLive:
       if lifecycle.isSoleVoter, leases.isSettled { return serveLease(request, &effects) }
       guard isLeader || lifecycle.isSoleVoter else { return forwarding.add(request, &effects) }
@@ -99,7 +99,8 @@ extension MemberCore {
 
   mutating func maintainLeases(_ effects: inout Effects) {
     guard !leases.isUnused else { return }
-    leases.list(header(revision: store.revision), &effects)
+    // A stalled store has shown clients nothing that it has not reported.
+    leases.list(applied: store.isStalled ? .max : store.applied, header(revision: store.revision), &effects)
     let round = lifecycle.isSoleVoter ? .max : reads.granted.round
     let servesHere = lifecycle.isSoleVoter || node.standing.role == .leader
     for request in servesHere ? leases.takeConfirmed(round: round) : leases.takeAll() { serveLease(request, &effects) }

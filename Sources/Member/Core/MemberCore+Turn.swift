@@ -136,9 +136,7 @@ extension MemberCore {
 
   private mutating func apply(_ entries: [Entry], _ effects: inout Effects) throws(RaftNodeError) {
     let list = try proposals.commit(entries, &effects)
-    // A lease request must see the grants and revocations among these entries. With other voters, its ReadIndex round
-    // ensures that. A sole voter runs no rounds, so `leases` tracks the entries itself.
-    if lifecycle.isSoleVoter { leases.willApply(list) }
+    leases.willApply(list, isSoleVoter: lifecycle.isSoleVoter)
     effects.append(.storage(.apply(list, mayBlock: !lifecycle.hasOthers)))
     if proposals.retryLost(before: entries.last?.term ?? 0, &effects) { needsTurn = true }
   }

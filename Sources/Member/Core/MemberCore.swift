@@ -224,6 +224,7 @@ package struct MemberCore: ~Copyable {
     forwarding.rejectAll(.stopped, &effects)
     membership.rejectAll(.stopped, &effects)
     for request in leases.takeAll() { effects.reject(request.reply, .stopped) }
+    for reply in leases.listings.take(through: .max) { effects.reject(reply, .stopped) }
     snapshots.stop(now_ns: now_ns, &effects)
     node.log.close()
     hasExited = true
