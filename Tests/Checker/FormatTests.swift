@@ -149,7 +149,7 @@ import Testing
   @Test func corruptHistoryFilesNeverCrashTheChecker() {
     let telling = Array("0123456789 {}[]\":-\\".utf8)
     var rejected = 0
-    var judged = 0
+    var checked = 0
     for seed in seeds(6000) {
       var random = SeededGenerator(seed)
       var bytes = Array(FormatTests.sample(&random).utf8)
@@ -165,11 +165,11 @@ import Testing
       }
       do {
         _ = try HistoryChecker.check(bytes, Limits(seconds: 5))
-        judged += 1
+        checked += 1
       } catch { rejected += 1 }
     }
-    print("corrupt histories: \(rejected) rejected, \(judged) checked")
-    if rejected + judged > 100 { #expect(rejected > 0 && judged > 0) }
+    print("corrupt histories: \(rejected) rejected, \(checked) checked")
+    if rejected + checked > 100 { #expect(rejected > 0 && checked > 0) }
   }
 
   private static func sample(_ random: inout SeededGenerator) -> String {

@@ -22,6 +22,11 @@ import Testing
     return socket
   }
 
+  /// Sends as much as the socket accepts, but never the request's end.
+  private func sendIncomplete(_ request: [UInt8], on socket: PlainSocket) {
+    _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
+  }
+
   private func expectService(_ server: RunningServer, location: SourceLocation = #_sourceLocation) throws {
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
     _ = try client.put(PutRequest(key: [1], value: [UInt8](repeating: 1, count: 10_000)))
@@ -41,10 +46,7 @@ import Testing
       try meter.step {
         for _ in 0..<30 {
           let socket = try greeted(server)
-          // Sends as much as the socket accepts.
-          _ = request.withUnsafeBytes {
-            Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT))
-          }
+          sendIncomplete(request, on: socket)
           greedy.append(socket)
         }
         #expect(eventually { server.group.memory.timesExhausted > 0 })
@@ -66,11 +68,9 @@ import Testing
     let server = try RunningServer(.auto, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
     let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
-    let greedy = try (0..<60).map { _ in
-      let socket = try greeted(server)
-      _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
-      return socket
-    }
+    // The handshakes wait for the server, so they come first. A request that began at the limit would add to it.
+    let greedy = try (0..<60).map { _ in try greeted(server) }
+    for socket in greedy { sendIncomplete(request, on: socket) }
     let limit = Self.budget + 16 * Self.mebibyte
     #expect(eventually { server.group.memory.held >= limit })
     // Without the limit, these six sweeps would admit 24 more requests.
