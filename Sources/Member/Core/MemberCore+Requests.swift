@@ -99,7 +99,7 @@ extension MemberCore {
 
   mutating func maintainLeases(_ effects: inout Effects) {
     guard !leases.isUnused else { return }
-    // A stalled store has shown clients nothing that it has not reported.
+    // A full disk must not block the list. It may then miss the commit with which the stall begins or ends.
     leases.list(applied: store.isStalled ? .max : store.applied, header(revision: store.revision), &effects)
     let round = lifecycle.isSoleVoter ? .max : reads.granted.round
     let servesHere = lifecycle.isSoleVoter || node.standing.role == .leader
