@@ -106,6 +106,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "Path segments of a v2 key": count(V2Path.depthMax - 1),
       "Events in the v2 watch history": count(V2Event.kept),
       "Maximum lease TTL": "\(count(StoreWriter.leaseTTLMax)) s",
+      "Lease renewals and queries that wait in a member": count(Leases.waitingMax),
     ]
   }
 

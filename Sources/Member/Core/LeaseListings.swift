@@ -3,8 +3,6 @@
 import NeedletailMessages
 
 struct LeaseListings {
-  private static var waitingMax: Int { 1 << 18 }
-
   /// The index of the last grant or revocation that was handed to the store.
   var lastChange: UInt64 = 0
   private var waiting: [(reply: ReplyAddress, deadline_ns: UInt64, index: UInt64)] = []
@@ -14,7 +12,7 @@ struct LeaseListings {
   var nextDeadline_ns: UInt64? { waiting.isEmpty ? nil : scan.due_ns }
 
   mutating func add(_ request: MemberRequest, _ effects: inout Effects) {
-    guard waiting.count < Self.waitingMax else { return effects.reject(request.reply, .tooManyRequests) }
+    guard waiting.count < Leases.waitingMax else { return effects.reject(request.reply, .tooManyRequests) }
     waiting.append((request.reply, request.deadline_ns, lastChange))
     scan.include(request.deadline_ns)
   }

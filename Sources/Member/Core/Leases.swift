@@ -21,7 +21,7 @@ struct Leases {
   }
 
   private static var undoing: UInt64 { .max }
-  private static var waitingMax: Int { 1 << 18 }
+  static var waitingMax: Int { 1 << 18 }
   /// Bounds of one turn, so that heartbeats are not delayed.
   private static var heapStepsMax: Int { 4_096 }
   private static var checkpointsMax: Int { 1_000 }
