@@ -111,7 +111,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
   private mutating func refresh() throws(DatabaseError) -> Bool {
     if let arrival = arrival.take(), arrival == batch.edits || mutant(.cursorIgnoresEdits) { return true }
     let home = try batch.place(of: tree)
-    if batch.cursorEdit.take(by: number, edits: batch.edits), cursor.followEdit(of: batch, in: home) { return true }
+    if batch.takeCursorEdit(by: number), cursor.followEdit(of: batch, in: home) { return true }
     withUnsafePointer(to: TreeSlice(view: try batch.view(home.id), packedID: home.packedID)) { cursor.reset(to: $0) }
     return false
   }
@@ -159,6 +159,11 @@ struct CursorEdit {
     last = (0, 0)
     return true
   }
+}
+
+extension WriteBatch {
+  // Under the thread sanitizer, Swift 6.3 reports that `self` escapes if a cursor mutates `cursorEdit` directly.
+  fileprivate func takeCursorEdit(by cursor: UInt64) -> Bool { cursorEdit.take(by: cursor, edits: edits) }
 }
 
 extension Update {
