@@ -141,7 +141,9 @@ private final class Story: @unchecked Sendable {
     let revision = Int64(running.revision)
     for stream in streams { try running.send(WatchRequestView.progress.encoded(), on: stream) }
     var isDone = false
-    for _ in 0..<4000 where !isDone {
+    // The catch-up thread has a low priority, so it can take long on a busy CPU. Only a hang reaches the deadline.
+    let deadline = Date().addingTimeInterval(120)
+    while !isDone, Date() < deadline {
       for stream in streams { box.read(stream, messages: .max) }
       let idle = box.locked { watches.filter { $0.isCancelled } }
       for watch in idle { try running.watch(watch, on: streams[0]) }
