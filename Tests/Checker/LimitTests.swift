@@ -51,6 +51,16 @@ import Testing
     #expect(try check(lines.joined(separator: "\n"), Limits(seconds: 300, bytes: 16 << 20)) == .linearizable)
   }
 
+  /// In each history, only a read of a past revision, hundreds of operations later, refutes a guess about a call without
+  /// a response. In the first history that call is a compaction.
+  @Test(arguments: [3_029_030_897, 1_080] as [UInt64])
+  func theCheckerUsesLaterReadsOfPastRevisionsToPlaceUnansweredCalls(seed: UInt64) throws {
+    var random = SeededGenerator(seed)
+    let history = RecordedHistory<StoreSpecification>(
+      &random, processes: 12, count: 10_000, isFaulty: false, lostPercent: 2)
+    #expect(try check(history.text, Limits(seconds: 300, bytes: 64 << 20)) == .linearizable)
+  }
+
   @Test(arguments: [3, 12])
   func theCheckerFindsValidHistoriesOf10000OperationsLinearizable(processes: Int) throws {
     for seed in seeds(2) {

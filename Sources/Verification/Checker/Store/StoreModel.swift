@@ -5,9 +5,12 @@
 // A state omits whatever no later response can reveal: compacted versions, and a lease's earliest expiry time once that
 // has passed. Old wrong guesses then converge on one state, instead of being tried in all combinations.
 //
-// Each write is checked at once against two facts from later responses, so that a wrong guess fails early. An
-// acknowledged write owns its revision. A pair observed with modification revision r was written at revision r. A write
-// without a response must also fit between the `ObservedVersions` of its keys.
+// Each write is checked at once against facts from later responses, so that a wrong guess fails early:
+// - An acknowledged write owns its revision.
+// - A pair observed with modification revision r was written at revision r.
+// - A read of past revision r shows the store as the write of revision r left it.
+// - A write without a response fits between the `ObservedVersions` of its keys.
+// - A compaction without a response follows every read of a revision that it discards.
 
 struct StoreModel: Model {
   struct Step {
@@ -19,6 +22,8 @@ struct StoreModel: Model {
     var isPure: Bool
     /// The response shows that the call created the revision in its header.
     var makesRevision: Bool
+    /// The call cannot take effect while the store is at a lower revision.
+    var earliestRevision: Int64 = 0
   }
 
   private(set) var steps: [Step] = []
@@ -30,6 +35,8 @@ struct StoreModel: Model {
   /// The observed key-value pairs, by modification revision.
   private var seen: [Int64: [ObservedPair]] = [:]
   private var observed: ObservedVersions
+  /// The successful reads of past revisions, by that revision. `header` is the store's revision at the time, or 0.
+  private var pastReads: [Int64: [(query: RangeQuery, result: RangeResult, header: Int64)]] = [:]
 
   init(_ names: StoreNames) {
     self.names = names
@@ -50,7 +57,12 @@ struct StoreModel: Model {
     if makes, let revision = response.revision { owners[revision] = steps.count - 1 }
     // A transaction in a history cannot read a past revision.
     var readRevision = (response.revision ?? 0) - (makes ? 1 : 0)
-    if case .single(.range(let query)) = request, let past = query.revision { readRevision = past }
+    if case .single(.range(let query)) = request, case .single(.range(let result), let header) = response,
+      let past = query.revision
+    {
+      readRevision = past
+      pastReads[past, default: []].append((query, result, header ?? 0))
+    }
     for pair in response.pairs {
       if seen[pair.mod]?.contains(pair) != true { seen[pair.mod, default: []].append(pair) }
       observed.add(pair, at: readRevision)
@@ -78,7 +90,16 @@ struct StoreModel: Model {
   mutating func initialState() -> StateID {
     draft = StoreDraft(states)
     draft.revision = 1
+    orderCompactionsAfterReads()
     return states.intern(draft)
+  }
+
+  private mutating func orderCompactionsAfterReads() {
+    let reads = pastReads.flatMap { past, reads in reads.map { (past: past, header: $0.header) } }
+    for call in steps.indices where steps[call].response == nil {
+      guard case .compact(let revision) = steps[call].request else { continue }
+      steps[call].earliestRevision = reads.reduce(0) { $1.past < revision ? max($0, $1.header) : $0 }
+    }
   }
 
   func isPure(_ call: Int) -> Bool { steps[call].isPure }
@@ -93,12 +114,13 @@ struct StoreModel: Model {
     let step = steps[call]
     states.load(state, into: &draft)
     let before = draft.revision
-    guard execute(step, by: time_ns) else { return nil }
+    guard before >= step.earliestRevision, execute(step, by: time_ns) else { return nil }
     if step.isPure { return state }
     if draft.revision > before {
       // A state stores revisions in 32 bits. No history is nearly that long.
       guard draft.revision <= Int64(UInt32.max), owners[draft.revision].map({ $0 == call }) ?? true else { return nil }
       for pair in seen[draft.revision] ?? [] where !isMade(pair) { return nil }
+      for read in pastReads[draft.revision] ?? [] where !range(read.query, is: read.result) { return nil }
       if step.response == nil, !fitsObservedVersions { return nil }
     }
     if let revision = step.response?.revision, revision != draft.revision { return nil }
