@@ -14,6 +14,10 @@ import Testing
 @Suite(.serialized) struct CrowdTests {
   private static let budget = 4 << 20
   private static let mebibyte = 1 << 20
+  /// Buffers grow by doubling. A connection is throttled once its buffer exceeds 64 KiB.
+  private static let throttledBytes = 128 << 10
+  /// The buffers of the four exempt connections, for puts of 1 MiB.
+  private static let exemptBytes = 4 * 2 * mebibyte
 
   private func greeted(_ server: RunningServer) throws -> PlainSocket {
     let socket = try PlainSocket(server.port)
@@ -25,6 +29,15 @@ import Testing
   /// Sends as much as the socket accepts, but never the request's end.
   private func sendIncomplete(_ request: [UInt8], on socket: PlainSocket) {
     _ = request.withUnsafeBytes { Glibc.send(socket.descriptor, $0.baseAddress, $0.count - 9, Int32(MSG_DONTWAIT)) }
+  }
+
+  /// Opens connections, and sends enough of a put on each to get it throttled. Also returns the rest of the request.
+  private func beginPuts(_ count: Int, of size: Int, _ server: RunningServer) throws -> ([PlainSocket], [UInt8]) {
+    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: size)), stream: 1)
+    let sockets = try (0..<count).map { _ in try greeted(server) }
+    for socket in sockets { try socket.send(Array(request[..<100_000])) }
+    try #require(eventually { server.group.memory.held >= count * Self.throttledBytes })
+    return (sockets, Array(request[100_000...]))
   }
 
   private func expectService(_ server: RunningServer, location: SourceLocation = #_sourceLocation) throws {
@@ -63,22 +76,49 @@ import Testing
     }
   }
 
-  /// Every 500 ms, the server lets four connections finish their requests beyond the budget. These never finish.
-  @Test func stalledRequestsStopExceedingTheMemoryBudgetAt16MiB() throws {
-    let server = try RunningServer(.auto, reactors: 1, heldBytesMax: Self.budget)
+  /// Four connections at a time may finish their requests beyond the budget. These pause, continue and never finish.
+  @Test(arguments: NativeFrontendTests.kinds)
+  func stalledRequestsStopExceedingTheMemoryBudgetAt16MiB(_ kind: ReactorKind) throws {
+    let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
-    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
-    // The handshakes wait for the server, so they come first. A request that began at the limit would add to it.
-    let greedy = try (0..<60).map { _ in try greeted(server) }
-    for socket in greedy { sendIncomplete(request, on: socket) }
+    let (greedy, rest) = try beginPuts(60, of: Self.mebibyte, server)
+    // The exemptions of these sweeps must not add up.
+    sleep(2)
+    for socket in greedy { sendIncomplete(rest, on: socket) }
     let limit = Self.budget + 16 * Self.mebibyte
     #expect(eventually { server.group.memory.held >= limit })
-    // Without the limit, these six sweeps would admit 24 more requests.
-    sleep(3)
-    // The last sweep may admit four requests, whose buffers grow by doubling.
-    #expect(server.group.memory.held <= limit + 4 * 2 * Self.mebibyte, "\(server.group.memory.held)")
+    // Without the limit, these four sweeps would admit 16 more requests.
+    sleep(2)
+    #expect(server.group.memory.held <= limit + Self.exemptBytes)
     try expectService(server)
     withExtendedLifetime(greedy) {}
+  }
+
+  @Test(arguments: NativeFrontendTests.kinds)
+  func anExhaustedMemoryBudgetAlsoThrottlesConnectionsThatWereIdle(_ kind: ReactorKind) throws {
+    let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
+    defer { server.stop() }
+    let idle = try (0..<60).map { _ in try greeted(server) }
+    let (stalled, _) = try beginPuts(200, of: Self.mebibyte, server)
+    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
+    for socket in idle {
+      sendIncomplete(request, on: socket)
+      // The handshake waits for the reactor, so each request finds all receive buffers free.
+      _ = try greeted(server)
+    }
+    #expect(eventually { server.group.memory.held >= 260 * Self.throttledBytes })
+    #expect(server.group.memory.held <= 260 * Self.throttledBytes + Self.exemptBytes)
+    withExtendedLifetime((idle, stalled)) {}
+  }
+
+  @Test(arguments: NativeFrontendTests.kinds)
+  func concurrentLargePutsCompleteEvenIfTheirFirstPartsFarExceedTheMemoryBudget(_ kind: ReactorKind) throws {
+    let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
+    defer { server.stop() }
+    let (sockets, rest) = try beginPuts(200, of: 110_000, server)
+    for socket in sockets { try socket.send(rest) }
+    for socket in sockets { #expect(try socket.frame().header.code == .ok) }
+    #expect(eventually { server.group.memory.held == 0 })
   }
 
   /// Once memory is free again, the paused requests are read and served.

@@ -7,6 +7,7 @@ extension ConnectionTable {
   mutating func beginSweep() {
     if _slowPath(group.memory.isExhausted != isMemoryShort) { adapt() }
     guard sweep.begin(now_ms: now_ms, isStopping: isStopping) else { return }
+    if isMemoryShort { rotateExemptions() }
     buffers.trim()
     balance()
   }
@@ -25,7 +26,7 @@ extension ConnectionTable {
         kill(connection)
         continue
       }
-      if _slowPath(flags.contains(.crowded)) { exemptFromThrottling(connection) }
+      if _slowPath(flags.contains(.crowded)) { exemptIfPeerFinished(connection) }
       if deadline == 0 || now_ms < deadline {
         if hasLeft(connection) { return (connection, .left) }
         continue

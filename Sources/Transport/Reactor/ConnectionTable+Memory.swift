@@ -1,5 +1,4 @@
 // Memory accounting: after each batch, a connection's buffers are charged to the shared `MemoryBudget`.
-import CNeedletail
 
 extension ConnectionTable {
   var backlogLimit: Int {
@@ -25,25 +24,19 @@ extension ConnectionTable {
       connection.pointee.chargedBytes = counted
     }
     if group.memory.isExhausted != isMemoryShort { adapt() }
-    // HTTP/2 throttles both requests and responses through its own flow control.
-    if case .grpc = connection.pointee.payload { return }
-    if received <= MemoryBudget.allowance {
+    if !isThrottleable(connection) {
+      let wasExempt = connection.pointee.flags.contains(.exempt)
       connection.pointee.flags.remove([.crowded, .exempt])
+      if wasExempt { grantExemptions() }
     } else if isMemoryShort, !connection.pointee.flags.contains(.exempt) {
       connection.pointee.flags.insert(.crowded)
     }
   }
 
-  /// Lets a throttled connection finish its partial request, so that connections cannot all wait for each other's
-  /// memory. Each sweep exempts only a few. A connection whose peer has stopped sending is always exempted, so that it
-  /// is served or closed.
-  mutating func exemptFromThrottling(_ connection: ConnectionPointer) {
-    if nt_peer_state(connection.pointee.socket) == 0 {
-      guard group.memory.held < group.memory.bytesMax + MemoryBudget.reserve, sweep.takeExemption() else { return }
-    }
-    connection.pointee.flags.remove(.crowded)
-    connection.pointee.flags.insert(.exempt)
-    touch(connection)
+  private func isThrottleable(_ connection: ConnectionPointer) -> Bool {
+    // HTTP/2 throttles both requests and responses through its own flow control.
+    if case .grpc = connection.pointee.payload { return false }
+    return connection.pointee.input.capacity + connection.pointee.heldBytes > MemoryBudget.allowance
   }
 
   /// Frees a connection's large buffers once it has been idle from one sweep to the next.
@@ -60,7 +53,7 @@ extension ConnectionTable {
 
   private static var keptBytes: Int { 16 << 10 }
 
-  /// Updates every connection's backlog limit when the budget becomes exhausted or recovers. O(connections).
+  /// Updates every connection's limits when the budget becomes exhausted or recovers. O(connections).
   @inline(never)
   mutating func adapt() {
     isMemoryShort.toggle()
@@ -68,9 +61,16 @@ extension ConnectionTable {
     var slot = 0
     while let connection = occupied(from: &slot) {
       connection.pointee.limitBacklog(to: backlogLimit)
-      guard !isMemoryShort, connection.pointee.flags.contains(.crowded) else { continue }
-      connection.pointee.flags.remove([.crowded, .exempt])
-      touch(connection)
+      let flags = connection.pointee.flags
+      // Touching a buried connection would bury it again.
+      if flags.contains(.dead) { continue }
+      if isMemoryShort {
+        // One more receive could double the connection's buffer.
+        if !flags.contains(.moving), isThrottleable(connection) { throttle(connection) }
+      } else {
+        connection.pointee.flags.remove([.crowded, .exempt])
+        if flags.contains(.crowded) { touch(connection) }
+      }
     }
   }
 }

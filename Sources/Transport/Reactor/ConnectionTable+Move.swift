@@ -48,7 +48,7 @@ extension ConnectionTable {
   func considerMove(_ connection: ConnectionPointer) {
     let busy: ConnectionFlags = [
       .paused, .resumed, .working, .producing, .held, .drainWanted, .drained, .crowded, .peerFinished, .ending, .broken,
-      .overLimit,
+      .overLimit, .exempt,
     ]
     let isStill =
       connection.pointee.flags.isDisjoint(with: busy) && connection.pointee.flags.contains(.greeted)

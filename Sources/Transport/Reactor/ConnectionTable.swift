@@ -22,6 +22,8 @@ package struct ConnectionTable {
 
   /// Whether the shared memory budget was exhausted when this reactor last checked.
   var isMemoryShort = false
+  /// Where the search for a connection to exempt from throttling continues.
+  var nextExemptSlot = 0
   var buffers = BufferPool()
   var plaintext = PlaintextArena()
 

@@ -118,8 +118,8 @@ package struct EpollTransport: Transport {
   @inline(__always)
   private mutating func receive(_ connection: ConnectionPointer, _ ready: UInt32) {
     if connection.pointee.interest & EPOLLIN.rawValue == 0 {
-      // EPOLLIN was not requested, so this is EPOLLERR or EPOLLHUP: no response can be delivered.
-      table.kill(connection)
+      // No response can be delivered after these two. An EPOLLIN has waited for the arena since before the throttling.
+      if ready & (EPOLLERR.rawValue | EPOLLHUP.rawValue) != 0 { table.kill(connection) }
       return
     }
     let n = nt_receive(connection.pointee.descriptor, arena + arenaUsed, EpollTransport.receiveRoom)

@@ -19,7 +19,7 @@ package struct MemoryBudget: @unchecked Sendable {
   package let bytesMax: Int
   /// The bytes that a connection may always use.
   package static var allowance: Int { 64 << 10 }
-  /// Headroom beyond the budget, which lets a few connections finish their partial requests.
+  /// Headroom beyond the budget, for the partial requests of connections that were exempt from throttling.
   static var reserve: Int { 16 << 20 }
 
   package init(bytesMax: Int) {

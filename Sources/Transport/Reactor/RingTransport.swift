@@ -22,6 +22,8 @@ package struct RingTransport: Transport {
   private let timer: SweepTimer
   /// A poll for the mailbox, the timer or a listener could not be submitted. All are submitted again in the next flush.
   private var mustWatch = false
+  /// Whether a multishot receive has been armed since `cancelReceives` last succeeded.
+  private var hasMultishotReceives = false
 
   /// The unprocessed completions of this batch: [head, batchEnd).
   private(set) var head: UInt32 = 0
@@ -312,6 +314,26 @@ package struct RingTransport: Transport {
       }
       updateReceive(connection)
     }
+    if _slowPath(table.isMemoryShort), hasMultishotReceives { cancelReceives() }
+  }
+
+  /// A multishot receive can deliver megabytes before its connection is throttled. While memory is short, a cancelled
+  /// receive is armed again for one buffer at a time.
+  @inline(never)
+  private mutating func cancelReceives() {
+    var slot = 0
+    while let connection = table.occupied(from: &slot) {
+      guard connection.pointee.flags.intersection([.receiving, .cancelling]) == .receiving else { continue }
+      guard cancelReceive(connection) else { return }
+    }
+    hasMultishotReceives = false
+  }
+
+  /// False if the submission queue is full.
+  private func cancelReceive(_ connection: ConnectionPointer) -> Bool {
+    guard nt_ring_cancel(ring, data(connection, Tag.receive), Tag.cancel) >= 0 else { return false }
+    connection.pointee.flags.insert(.cancelling)
+    return true
   }
 
   /// Whether the kernel has completed all operations of the connection, and no submission awaits a retry.
@@ -366,11 +388,11 @@ package struct RingTransport: Transport {
     if _fastPath(wanted == flags.contains(.receiving)) { return }
     if wanted {
       let once: Int32 = table.isMemoryShort ? 1 : 0
+      if once == 0 { hasMultishotReceives = true }
       let rc = nt_ring_receive(ring, connection.pointee.descriptor, data(connection, Tag.receive), once)
       if rc < 0 { retry(connection) } else { connection.pointee.flags.insert(.receiving) }
     } else if !flags.isDisjoint(with: [.paused, .crowded, .moving]) && !flags.contains(.cancelling) {
-      let rc = nt_ring_cancel(ring, data(connection, Tag.receive), Tag.cancel)
-      if rc < 0 { retry(connection) } else { connection.pointee.flags.insert(.cancelling) }
+      if !cancelReceive(connection) { retry(connection) }
     }
   }
 

@@ -3,13 +3,10 @@
 struct Sweep {
   /// The period during shutdown.
   static var stoppingPeriod_ms: Int32 { 20 }
-  private static var exemptionsMax: Int { 4 }
 
   private var due_ms: UInt64 = 0
   private(set) var isRunning = false
   private var nextSlot = 0
-  /// Throttled connections exempted in this sweep.
-  private var exemptedCount = 0
 
   /// Starts a sweep if one is due.
   @inline(__always)
@@ -18,7 +15,7 @@ struct Sweep {
     // Make the next sweep due 10 ms before the timer fires. The clock is coarse, and a sweep that is not yet due when
     // the timer fires would wait a whole period.
     due_ms = now_ms + UInt64(isStopping ? Self.stoppingPeriod_ms : SweepTimer.period_ms - 10)
-    (isRunning, nextSlot, exemptedCount) = (true, 0, 0)
+    (isRunning, nextSlot) = (true, 0)
     return true
   }
 
@@ -31,12 +28,5 @@ struct Sweep {
     let connection = slots.occupied(from: &nextSlot)
     isRunning = connection != nil
     return connection
-  }
-
-  /// Counts an exemption from throttling. False if this sweep has none left.
-  mutating func takeExemption() -> Bool {
-    guard exemptedCount < Self.exemptionsMax else { return false }
-    exemptedCount += 1
-    return true
   }
 }
