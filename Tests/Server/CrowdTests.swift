@@ -116,8 +116,14 @@ import Testing
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }
     let (sockets, rest) = try beginPuts(200, of: 110_000, server)
-    for socket in sockets { try socket.send(rest) }
+    // Every second client has begun its next request, so its input never becomes empty.
+    let next = frame(.range, rangeBody("absent"), stream: 2)
+    for (i, socket) in sockets.enumerated() { try socket.send(rest + next.prefix(i % 2 * 5)) }
     for socket in sockets { #expect(try socket.frame().header.code == .ok) }
+    for (i, socket) in sockets.enumerated() {
+      try socket.send(Array(next.dropFirst(i % 2 * 5)))
+      #expect(try socket.frame().header.stream == 2)
+    }
     #expect(eventually { server.group.memory.held == 0 })
   }
 

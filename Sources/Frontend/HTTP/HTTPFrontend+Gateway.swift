@@ -195,6 +195,8 @@ extension HTTPFrontend {
     connection.pointee.isUnfinished = false
     connection.pointee.release()
     HTTPConnection.of(connection)?.exchange = nil
+    // A call that waited ends outside `receive`, and an idle connection would keep its charge.
+    connection.pointee.heldBytes = 0
   }
 
   /// Responds with a protobuf message, converted to JSON.

@@ -63,7 +63,8 @@ struct HTTPTunnels {
     _ tunnel: HTTPTunnel, _ stream: HTTP2StreamPointer, _ session: HTTP2Session, _ inner: ConnectionPointer,
     _ calls: inout Calls, _ http: inout HTTPFrontend, _ table: inout ConnectionTable
   ) -> Bool {
-    let isFed = table.mayFeed(inner: inner)
+    let hasInput = session.requestBody(stream)?.isEmpty != true || stream.pointee.flags.contains(.clientEnded)
+    let isFed = table.mayFeed(inner: inner, hasInput: hasInput)
     if inner.pointee.output.isEmpty {
       http.drained(&calls, inner)
       if isFed, tunnel.request.isEmpty, !tunnel.takeBody(session, stream) { return false }

@@ -38,6 +38,16 @@ extension ConnectionTable {
     if nt_peer_state(connection.pointee.socket) != 0 { exempt(connection) }
   }
 
+  /// An exemption ends when the large buffer is freed. A client that pipelines its requests may never empty that buffer.
+  func shrinkInput(_ connection: ConnectionPointer) {
+    let rest = connection.pointee.input.bytes[connection.pointee.inputStart...]
+    guard rest.count <= MemoryBudget.allowance else { return }
+    var smaller = OutBuffer.fallible
+    smaller.append(UnsafeRawBufferPointer(rebasing: rest))
+    connection.pointee.input.free()
+    (connection.pointee.input, connection.pointee.inputStart) = (smaller, 0)
+  }
+
   mutating func throttle(_ connection: ConnectionPointer) {
     connection.pointee.flags.remove(.exempt)
     connection.pointee.flags.insert(.crowded)
@@ -58,7 +68,8 @@ extension ConnectionTable {
   private func canUseExemption(_ connection: ConnectionPointer) -> Bool {
     let flags = connection.pointee.flags
     guard flags.contains(.crowded), flags.isDisjoint(with: [.paused, .dead]) else { return false }
+    if flags.contains(.inner) { return flags.contains(.readable) }
     var byte: UInt8 = 0
-    return flags.contains(.inner) || recv(connection.pointee.descriptor, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) > 0
+    return recv(connection.pointee.descriptor, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT)) > 0
   }
 }

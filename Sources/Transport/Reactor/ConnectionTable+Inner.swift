@@ -21,7 +21,8 @@ extension ConnectionTable {
   }
 
   /// Charges the connection's buffers to the memory budget. False while it must not be given more request bytes.
-  package mutating func mayFeed(inner: ConnectionPointer) -> Bool {
+  package mutating func mayFeed(inner: ConnectionPointer, hasInput: Bool) -> Bool {
+    if hasInput { inner.pointee.flags.insert(.readable) } else { inner.pointee.flags.remove(.readable) }
     updateMemoryCharge(inner)
     return !inner.pointee.flags.contains(.crowded)
   }

@@ -262,6 +262,8 @@ package struct ConnectionTable {
       connection.pointee.inputStart = 0
       connection.pointee.input.removeAll()
       if connection.pointee.input.capacity > 64 << 10 { connection.pointee.input.free() }
+    } else if consumed > 0, connection.pointee.flags.contains(.exempt) {
+      shrinkInput(connection)
     }
   }
 

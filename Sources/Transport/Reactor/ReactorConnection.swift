@@ -64,6 +64,8 @@ package struct ConnectionFlags: OptionSet, Sendable {
   static var inner: Self { Self(rawValue: 1 << 26) }
   /// The pause lasts until the socket has accepted the whole backlog.
   static var drainsFully: Self { Self(rawValue: 1 << 27) }
+  /// The stream that carries this inner connection has input for it.
+  static var readable: Self { Self(rawValue: 1 << 28) }
 }
 
 @usableFromInline

@@ -160,6 +160,7 @@ extension HTTPFrontend {
     connection.pointee.isUnfinished = false
     connection.pointee.release()
     HTTPConnection.of(connection)?.v2 = nil
+    connection.pointee.heldBytes = 0
   }
 
   mutating func end(
