@@ -1,4 +1,6 @@
 /* A reader is stopped or killed before each instruction of nt_begin, while the test's process writes. */
+#include <sys/stat.h>
+
 #include "generations.h"
 #include "trace.h"
 
@@ -134,10 +136,13 @@ static void transactions_make_no_system_call(void) {
   child reader = spawn_traced(read_in_batches);
   for (int batch = 0; batch < 120; batch++) {
     int stops = 0;
+    struct stat before, after;
+    CHECK(stat("db", &before) == 0);
     commit(1);
+    CHECK(stat("db", &after) == 0);
     while (step_system_call(reader)) stops++;
-    /* The first batches grow the heap. */
-    CHECK(batch < 20 || stops == MARK_STOPS);
+    /* The first batches grow the heap. After the file has grown, one call asks for its size. */
+    CHECK(batch < 20 || stops == MARK_STOPS || (after.st_size > before.st_size && stops == MARK_STOPS + 2));
   }
   kill_child(reader);
 }
