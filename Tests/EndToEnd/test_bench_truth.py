@@ -83,15 +83,21 @@ def record(bench: Bench, relay: DelayRelay, name: str, delay: float) -> None:
 
 
 def test_equal_runs_are_rarely_called_different(bench: Bench, relay: DelayRelay) -> None:
-    different = []
-    for _ in range(20):
+    """A pause of the machine withholds the verdict on a percentile. Such a pair does not count toward the 20."""
+    different, pairs, complete = [], 0, 0
+    while complete < 20:
+        assert pairs < 40, f"only {complete} of {pairs} pairs had all verdicts"
         for name in ("old", "new"):
             record(bench, relay, name, 0.04)
         results = json.loads(bench.call("compare old new --format json", status=None))["results"]
-        assert {row["metric"] for row in results} == {"rate", "p50", "p99"}
+        pairs += 1
+        if {row["metric"] for row in results} == {"rate", "p50", "p99"}:
+            complete += 1
+        else:
+            assert "pauses of the machine could explain it" in bench.call("compare old new", status=None)
         if changed := [row for row in results if row["verdict"].endswith(", sure")]:
             different.append(changed)
-    print(f"\n{len(different)} of 20 pairs of equal runs were called different")
+    print(f"\n{len(different)} of {pairs} pairs of equal runs were called different")
     assert len(different) <= 1, different
 
 
