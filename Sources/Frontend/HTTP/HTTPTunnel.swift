@@ -37,6 +37,7 @@ final class HTTPTunnel {
 
   deinit { request.free() }
 
+  var hasResponded: Bool { response != nil }
   var isComplete: Bool { response?.isComplete ?? false }
 
   /// Moves the part of the body that has arrived into `request`. False if some of it was lost.

@@ -58,12 +58,21 @@ struct HTTPTunnels {
     return false
   }
 
+  /// The session drops a body that exceeds the memory budget. Unlike a reset, a 429 tells the client that it may retry.
+  private func rejectDroppedBody(_ inner: ConnectionPointer, _ http: inout HTTPFrontend) {
+    var options = HTTPConnection.of(inner)?.exchange?.responseOptions ?? HTTPResponseOptions()
+    options.keepsAlive = false
+    http.respond(inner, options, HTTP2Admission.tooManyUnfinished)
+  }
+
   /// Moves bytes in both directions. False if no more of the response will come.
   private func exchange(
     _ tunnel: HTTPTunnel, _ stream: HTTP2StreamPointer, _ session: HTTP2Session, _ inner: ConnectionPointer,
     _ calls: inout Calls, _ http: inout HTTPFrontend, _ table: inout ConnectionTable
   ) -> Bool {
-    let hasInput = session.requestBody(stream)?.isEmpty != true || stream.pointee.flags.contains(.clientEnded)
+    let body = session.requestBody(stream)
+    if body == nil, !tunnel.hasResponded, inner.pointee.output.isEmpty { rejectDroppedBody(inner, &http) }
+    let hasInput = body?.isEmpty != true || stream.pointee.flags.contains(.clientEnded)
     let isFed = table.mayFeed(inner: inner, hasInput: hasInput)
     if inner.pointee.output.isEmpty {
       http.drained(&calls, inner)

@@ -4,7 +4,7 @@
 // remainder at once, or waits in a queue. Every admitted message can therefore complete. Withholding the connection's
 // window could deadlock instead, because a client may spread that window over many messages.
 
-struct HTTP2Admission {
+package struct HTTP2Admission {
   /// The number of streams per connection that do not count against the memory budget.
   static var exemptStreams: Int { 256 }
   /// An estimate of a stream's record, with what the frontend and the watch hub keep for it.
@@ -12,7 +12,7 @@ struct HTTP2Admission {
 
   static let tooManyStreams = StatusError(
     .resourceExhausted, "needletail: too many streams: close some, or raise --max-client-buffer-bytes")
-  static let tooManyUnfinished = StatusError(.resourceExhausted, "needletail: too many unfinished requests")
+  package static let tooManyUnfinished = StatusError(.resourceExhausted, "needletail: too many unfinished requests")
 
   var overheadBytes = 0
   var reservedBytes = 0

@@ -5,10 +5,13 @@ import json
 import random
 import socket
 import subprocess
+from contextlib import ExitStack
+from pathlib import Path
 from typing import Any
 
 import hpack
 import pytest
+from harness import wait_for
 from harness.certificates import CA, LOOPBACK
 from harness.grpc import END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Connection, Stream, frame
 from harness.node import Node
@@ -87,6 +90,23 @@ def test_errors(curl: Curl) -> None:
 def test_curl_gets_an_early_response(node: Node, module_ca: CA, path: str, size: int, status: int) -> None:
     """The body exceeds the stream's window, so the response precedes the end of the request."""
     assert Curl(node, module_ca, "2").fetch(path, {"value": bytes(size)})[0] == status
+
+
+def test_bodies_over_the_memory_budget_get_429_and_are_not_applied(launcher: Launcher, module_ca: CA, tmp_path: Path) -> None:
+    node = launcher.node(scheme="https").start(*module_ca.issue("small", LOOPBACK).flags(), f"--max-client-buffer-bytes={16 << 20}")
+    node.tls = module_ca.client()
+    curl = Curl(node.ready(), module_ca, "2")
+    (tmp_path / "body").write_text(to_json({"key": b"k", "value": bytes(300_000)}))
+    with ExitStack() as stack:
+        # Each of these incomplete requests takes a buffer of 2 MiB.
+        for _ in range(8):
+            stalled = module_ca.client().wrap_socket(socket.create_connection(("127.0.0.1", node.port), 60), server_hostname="127.0.0.1")
+            stack.enter_context(stalled).sendall(b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\n\r\n" + bytes(1_100_000))
+        wait_for("the budget to be exhausted", lambda: "\nneedletail_client_buffer_exhausted_total 1\n" in curl.fetch("/metrics")[1])
+        options = ["--parallel", "--data-binary", "@body", "--output", "response#1", "--write-out", "%{http_code}\n"]
+        statuses = subprocess.check_output([*curl.command, *options, f"{curl.url}/v3/kv/put?[1-20]"], cwd=tmp_path, text=True).split()
+    assert set(statuses) - {"200"} == {"429"}
+    assert int(curl.call("kv/range", key=b"absent")["header"]["revision"]) == 1 + statuses.count("200")
 
 
 class ResetRecorder(Connection):
