@@ -51,6 +51,26 @@ import Testing
     #expect(try check(lines.joined(separator: "\n"), Limits(seconds: 300, bytes: 16 << 20)) == .linearizable)
   }
 
+  /// Thirty leases without keys may end, or be granted, while two puts complete out of order. None of them does.
+  @Test(arguments: ["expire", "revoke", "grant"])
+  func theCheckerGuessesNoChangeOfALeaseUntilACallDependsOnIt(change: String) throws {
+    var lines = ["{:history :needletail, :version 1}"]
+    var time_ns = 0
+    func add(_ process: Int, _ types: String...) {
+      for type in types { lines.append("{:process \(process), :time \(time_ns), :type \(type)}") }
+    }
+    for lease in 1...30 {
+      let ttl = change == "expire" ? 1 : 100
+      add(0, ":invoke, :f :grant, :lease \(lease), :ttl \(ttl)", change == "grant" ? ":info" : ":ok")
+      if change == "revoke" { add(0, ":invoke, :f :revoke, :lease \(lease)", ":info") }
+    }
+    time_ns = 2_000_000_000
+    for process in 0..<2 { add(process, #":invoke, :f :put, :key "k", :value "v""#) }
+    for process in 0..<2 { add(process, ":ok, :revision \(3 - process)") }
+    for lease in 1...30 { add(0, ":invoke, :f :ttl, :lease \(lease)", ":ok, :ttl \(change == "grant" ? -1 : 1)") }
+    #expect(try check(lines.joined(separator: "\n"), Limits(seconds: 300, bytes: 1 << 20)) == .linearizable)
+  }
+
   /// In each history, only a read of a past revision, hundreds of operations later, refutes a guess about a call without
   /// a response. In the first history that call is a compaction.
   @Test(arguments: [3_029_030_897, 1_080] as [UInt64])

@@ -25,6 +25,10 @@ protocol Model {
   /// Whether `call` may lead, from any state, to one for which `mayReach` is true.
   func mayRedirect(_ call: Int, to goal: Int) -> Bool
 
+  /// The only calls that can require `call`, which has no response, to take effect in `state`. It can be moved after any
+  /// other call. Nil means all calls, and is always a safe result.
+  mutating func dependents(of call: Int, in state: StateID) -> [Int]?
+
   /// The memory used for states.
   var byteCount: Int { get }
 }
@@ -33,4 +37,5 @@ extension Model {
   func isOverdue(_ call: Int, in state: StateID) -> Bool { false }
   func mayReach(to goal: Int, _ state: StateID) -> Bool { true }
   func mayRedirect(_ call: Int, to goal: Int) -> Bool { true }
+  func dependents(of call: Int, in state: StateID) -> [Int]? { nil }
 }

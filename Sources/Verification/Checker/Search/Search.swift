@@ -6,12 +6,14 @@
 // forcing event, the open calls that were taken, and the state. All paths to a configuration have the same outcome, so
 // it is explored once.
 //
-// Three rules prune branches:
+// Four rules prune branches:
 // - A pure call, which changes no state, is taken as soon as its response matches. In any valid order it can be moved
 //   to that point. The exception is if taking it would pass the deadline of a call that might still be taken.
 // - A state is not entered if an open call with a response can never be taken after it.
 // - A state is not entered if it cannot lead to the next pure call's response, and no call that can be taken before
 //   that response leads to a state that can.
+// - A call with neither a response nor a deadline is taken only while a call that depends on it is open. In any valid
+//   order it can be moved to just before the next such call, or be omitted if there is none.
 
 struct Search<M: Model> {
   private let history: History
@@ -189,6 +191,7 @@ struct Search<M: Model> {
     let call = Int(occupants[slot])
     let start = history.calls[call].start
     if let deadline = history.calls[call].deadline, deadline <= latest { return false }
+    if canWait(call) { return false }
     guard let after = model.apply(call, to: state, by: history.events[position].time_ns) else { return false }
     if !history.calls[call].isRepeatable {
       taken[slot >> 6] |= 1 << UInt64(slot & 63)
@@ -197,6 +200,13 @@ struct Search<M: Model> {
     guard after != state else { return true }
     state = after
     return isViable
+  }
+
+  private mutating func canWait(_ call: Int) -> Bool {
+    guard history.calls[call].end == nil, history.calls[call].deadline == nil,
+      let dependents = model.dependents(of: call, in: state)
+    else { return false }
+    return !dependents.contains { $0 != call && occupants[plan.slots[$0]] == $0 && isOpen(plan.slots[$0]) }
   }
 
   /// Whether the remaining responses may still be satisfiable from this state.

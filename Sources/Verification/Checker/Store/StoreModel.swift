@@ -35,6 +35,7 @@ struct StoreModel: Model {
   /// The observed key-value pairs, by modification revision.
   private var seen: [Int64: [ObservedPair]] = [:]
   private var observed: ObservedVersions
+  private var leaseUses: LeaseUses
   /// The successful reads of past revisions, by that revision. `header` is the store's revision at the time, or 0.
   private var pastReads: [Int64: [(query: RangeQuery, result: RangeResult, header: Int64)]] = [:]
 
@@ -43,6 +44,7 @@ struct StoreModel: Model {
     states = StoreStates(keyCount: names.keys.count, leaseCount: names.leases.count)
     draft = StoreDraft(states)
     observed = ObservedVersions(keyCount: names.keys.count)
+    leaseUses = LeaseUses(leaseCount: names.leases.count)
   }
 
   var byteCount: Int { states.byteCount }
@@ -53,6 +55,7 @@ struct StoreModel: Model {
       Step(
         request: request, response: response, start_ns: start_ns,
         isPure: response.map { StoreModel.isPure(request, $0, makesRevision: makes) } ?? false, makesRevision: makes))
+    leaseUses.add(steps.count - 1, request, response)
     guard let response else { return }
     if makes, let revision = response.revision { owners[revision] = steps.count - 1 }
     // A transaction in a history cannot read a past revision.
@@ -108,6 +111,16 @@ struct StoreModel: Model {
     guard let revision = steps[call].response?.revision else { return false }
     let now = states.revision(of: state)
     return steps[call].makesRevision ? now >= revision : now > revision
+  }
+
+  mutating func dependents(of call: Int, in state: StateID) -> [Int]? {
+    switch steps[call].request {
+    case .grant(let lease, _): return leaseUses.all[lease]
+    case .revoke(let lease), .expire(let lease):
+      states.load(state, into: &draft)
+      return keys(of: lease).isEmpty ? leaseUses.needingAbsence[lease] : nil
+    default: return nil
+    }
   }
 
   mutating func apply(_ call: Int, to state: StateID, by time_ns: Int64) -> StateID? {
