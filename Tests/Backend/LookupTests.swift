@@ -55,8 +55,8 @@ struct LookupTests {
   }
 
   private func targets(_ heads: [UInt64], _ generator: inout SeededGenerator) -> [UInt64] {
-    [0, 1, .max, .max - 1, 1 << 63, 1 << 63 - 1, generator.next(), generator.next()]
-      + heads.prefix(40).flatMap { [$0, $0 &- 1, $0 &+ 1] }
+    let others: [UInt64] = [0, 1, .max, .max - 1, 1 << 63, 1 << 63 - 1, generator.next(), generator.next()]
+    return others + heads.prefix(40).flatMap { [$0, $0 &- 1, $0 &+ 1] }
   }
 
   @Test(arguments: seeds(4)) func scalarAndSIMDKeyHeadSearchesReturnTheLowerBound(seed: UInt64) {

@@ -191,7 +191,7 @@ struct MergeTests {
     try database.write { batch in
       let tree = try batch.openTree("t")
       // Ascending puts leave 13 of these entries in each leaf.
-      let leaves = (0..<6).map { Array(UInt8(13 * $0)..<UInt8(13 * $0 + 13)) }
+      let leaves = stride(from: 0, to: 78, by: 13).map { (first: UInt8) in [UInt8](first..<first + 13) }
       for key in leaves.joined() { try batch.put(tree, [key], [UInt8](repeating: 1, count: 20)) }
       // Two leaves keep one entry each. The leaf between them keeps two large ones, and so is not underfull.
       for key in leaves[1][1...] + leaves[3][1...] + leaves[2][7...] { #expect(try batch.delete(tree, [key])) }

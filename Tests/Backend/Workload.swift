@@ -67,7 +67,9 @@ extension Database {
     let figures = statistics
     let pages = figures.fileBytes >> geometry.shift
     let layout = withRole { _ in space.layout }
-    let reserved = UInt64((0..<Int(pages)).reduce(0) { $0 + (layout.isReserved($1) ? 1 : 0) })
+    let reserved = stride(from: 0, to: pages, by: 64).reduce(0) { sum, first in
+      sum + min(pages - first, UInt64(layout.reservedMask(word: Int(first / 64)).nonzeroBitCount))
+    }
     let known = (figures.liveBytes + figures.pendingBytes + figures.reusableBytes) >> geometry.shift
     guard known + reserved == pages else {
       throw Difference(
