@@ -13,8 +13,7 @@ BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --
               -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
-# These Swift tests take up to a minute each, so `make test` leaves them to `make test-full`.
-LONG_TESTS = /aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults|eachCallIsAllowedOnlyForAuthorizedUsers|BruteForceTests
+LONG_TESTS = $(shell grep '^[/A-Z]' .ci/long-tests | paste -sd '|')
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|History|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
 QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds|ServerTests\.($(QUICK_SERVER))Tests
@@ -141,19 +140,20 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
 	@echo "make test: 12 to 22 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
 	@$(prepare-tests)
-	@SKIP='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
+	@SKIP='$(LONG_TESTS)' KEYWORDS='not test_py_lmdb.py' .ci/stages --jobs 3 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
 	  test-released-data:build-test-lib
 
 # test-speed runs alone: on a busy machine, work that timers trigger adds to each request's count.
-test-full: ## Run the tests that CI adds to `make test`: the other end-to-end tests, interfaces, mixed versions and instruction counts
+test-full: ## Run the tests that CI adds to `make test`: long unit tests, other end-to-end tests, interfaces, mixed versions and instruction counts
 	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
-	@MARKS='not smoke' FILTER='$(LONG_TESTS)' .ci/stages --jobs 2 $@ build-tests build build-released lib:build test-unit:build-tests \
+	@MARKS='not smoke' FILTER='$(LONG_TESTS)' KEYWORDS=test_py_lmdb.py .ci/stages --jobs 2 $@ \
+	  build-tests build build-released lib:build test-unit:build-tests \
 	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
-	  test-mixed-python:build-released,build-test-lib \
+	  test-mixed-python:build-released,build-test-lib test-python:build-test-lib \
 	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces,test-mixed-python \
-	  test-speed:test-end-to-end
+	  test-speed:test-end-to-end,test-python
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.
@@ -184,8 +184,8 @@ test-lib: build-test-lib ## Test the C library under sanitizers, and with reader
 # $(call test-wheel,DIST_DIR,SITE_DIR)
 test-wheel = NEEDLETAIL_DIST=$(CURDIR)/$(1) PYTHONPATH=$(CURDIR)/$(2) PYTHONMALLOC=debug $(PYTHON) -m pytest python/tests --durations=10
 
-test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own tests
-	$(call test-wheel,.build-test/python/dist,.build-test/python/site)
+test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own tests (KEYWORDS=expression: pytest's -k)
+	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)'
 
 test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
 	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m mixed python/tests/test_previous_release.py --durations=5
