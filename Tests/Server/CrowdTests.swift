@@ -40,6 +40,15 @@ import Testing
     return (sockets, Array(request[100_000...]))
   }
 
+  private func expectGrowthToStop(_ server: RunningServer) throws {
+    let limit = Self.budget + 16 * Self.mebibyte
+    #expect(eventually { server.group.memory.held >= limit })
+    // Without the limit, these four sweeps would admit 16 more requests.
+    sleep(2)
+    #expect(server.group.memory.held <= limit + Self.exemptBytes)
+    try expectService(server)
+  }
+
   private func expectService(_ server: RunningServer, location: SourceLocation = #_sourceLocation) throws {
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
     _ = try client.put(PutRequest(key: [1], value: [UInt8](repeating: 1, count: 10_000)))
@@ -85,12 +94,19 @@ import Testing
     // The exemptions of these sweeps must not add up.
     sleep(2)
     for socket in greedy { sendIncomplete(rest, on: socket) }
-    let limit = Self.budget + 16 * Self.mebibyte
-    #expect(eventually { server.group.memory.held >= limit })
-    // Without the limit, these four sweeps would admit 16 more requests.
-    sleep(2)
-    #expect(server.group.memory.held <= limit + Self.exemptBytes)
-    try expectService(server)
+    try expectGrowthToStop(server)
+    withExtendedLifetime(greedy) {}
+  }
+
+  /// The requests arrive before the budget is exhausted, so the receives that have completed cannot be cancelled.
+  @Test(arguments: NativeFrontendTests.kinds)
+  func aBurstOfStalledRequestsStopsExceedingTheMemoryBudgetAt16MiB(_ kind: ReactorKind) throws {
+    let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
+    defer { server.stop() }
+    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
+    let greedy = try (0..<60).map { _ in try greeted(server) }
+    for socket in greedy { sendIncomplete(request, on: socket) }
+    try expectGrowthToStop(server)
     withExtendedLifetime(greedy) {}
   }
 
