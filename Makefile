@@ -145,7 +145,7 @@ test: ## Run the tests for every commit: unit tests, C, Python, released data an
 	  test-released-data:build-test-lib
 
 # test-speed runs alone: on a busy machine, work that timers trigger adds to each request's count.
-test-full: ## Run the tests that CI adds to `make test`: long unit tests, other end-to-end tests, interfaces, mixed versions and instruction counts
+test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, other end-to-end tests, interfaces, mixed versions and instruction counts
 	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
 	@MARKS='not smoke' FILTER='$(LONG_TESTS)' KEYWORDS=test_py_lmdb.py .ci/stages --jobs 2 $@ \
