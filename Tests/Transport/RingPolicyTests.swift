@@ -30,8 +30,9 @@ struct RingPolicyTests {
   @Test(.needsIOUring) func aRequestLargerThanTheIOUringReceiveBuffersArrivesIntact() throws {
     let server = try EchoServer(.ioUring, reactors: 17)
     defer { server.stop() }
+    // Before connecting, because the server closes a connection that sends nothing for five seconds.
+    let large = request("E", [UInt8](count: 1_000_000) { $0 % 251 })
     let socket = try PlainSocket(server)
-    let large = request("E", (0..<1_000_000).map { UInt8($0 % 251) })
     try socket.send(large)
     let isWhole = try socket.receive(exactly: large.count) == large
     #expect(isWhole)
