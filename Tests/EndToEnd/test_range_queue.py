@@ -154,9 +154,11 @@ def list_at_once(node: Node, connect: Connect, connections: int, each: int = 1) 
                     key.data.send(RANGE, LIST)
         finally:
             node.send_signal(signal.SIGCONT)
+        longest = 0.0
         while selector.get_map():
             ready = selector.select(TIMEOUT)
             assert ready, f"the server stalled after {outcomes}"
+            began = time.monotonic()
             for key, _ in ready:
                 calls = list(key.data.pending.values())
                 key.data.read()
@@ -164,6 +166,9 @@ def list_at_once(node: Node, connect: Connect, connections: int, each: int = 1) 
                     call.error or ("complete" if b"".join(call.parts) == expected else "wrong") for call in calls if call.code is not None)
                 if not key.data.pending:
                     selector.unregister(key.fileobj)
+            longest = max(longest, time.monotonic() - began)
+    # The server aborts a response that is unread for 2 s. After a failure, this shows whether the clients were that slow.
+    print(f"reading each ready socket once took up to {longest:.1f} s")
     return outcomes
 
 
