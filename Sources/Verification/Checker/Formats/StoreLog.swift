@@ -85,7 +85,7 @@ struct StoreLog {
       let error = try line.keyword("error")
       if error == "refused" { return .void }
       guard let rejection = StoreRejection(rawValue: error) else { throw line.failure("unknown error :\(error)") }
-      return .responded(.refused(rejection))
+      return .responded(.rejected(rejection))
     default: throw line.failure("unknown event type :\(type)")
     }
   }

@@ -15,7 +15,7 @@ struct LeaseUses {
     for lease in LeaseUses.leases(in: request) {
       all[lease].append(call)
       switch (request, response) {
-      case (.grant, _), (_, .gone), (_, .refused(.leaseNotFound)): needingAbsence[lease].append(call)
+      case (.grant, _), (_, .gone), (_, .rejected(.leaseNotFound)): needingAbsence[lease].append(call)
       default: break
       }
     }

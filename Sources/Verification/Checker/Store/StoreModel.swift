@@ -83,7 +83,7 @@ struct StoreModel: Model {
   private static func isPure(_ request: StoreRequest, _ response: StoreResponse, makesRevision: Bool) -> Bool {
     switch response {
     case .single, .transaction: !makesRevision
-    case .gone, .lives, .refused: true
+    case .gone, .lives, .rejected: true
     case .done, .kept: false
     }
   }
@@ -163,7 +163,7 @@ struct StoreModel: Model {
   // MARK: Execution on the draft (false if the response contradicts it)
 
   private mutating func execute(_ step: Step, by time_ns: Int64) -> Bool {
-    if case .refused(let rejection) = step.response { return rejects(step.request, rejection) }
+    if case .rejected(let rejection) = step.response { return rejects(step.request, rejection) }
     switch step.request {
     case .single(let action):
       guard permits([action]) else { return false }

@@ -87,12 +87,12 @@ enum StoreResponse {
   /// The response to a keep-alive or a time-to-live request: the lease does not exist, or is expiring.
   case gone
   case lives(keys: [Int]?)
-  case refused(StoreRejection)
+  case rejected(StoreRejection)
 
   var revision: Int64? {
     switch self {
     case .single(_, let revision), .transaction(_, _, let revision), .done(let revision): revision
-    case .kept, .gone, .lives, .refused: nil
+    case .kept, .gone, .lives, .rejected: nil
     }
   }
 }

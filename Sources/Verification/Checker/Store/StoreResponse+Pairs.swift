@@ -25,7 +25,7 @@ extension StoreResponse {
     switch self {
     case .single(let result, _): result.pairs
     case .transaction(_, let results, _): results.flatMap(\.pairs)
-    case .done, .kept, .gone, .lives, .refused: []
+    case .done, .kept, .gone, .lives, .rejected: []
     }
   }
 }
