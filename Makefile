@@ -34,6 +34,8 @@ KUBERNETES = $(CURDIR)/.build-kubernetes
 
 # Python's sets in the same order each time.
 export PYTHONHASHSEED = 0
+# Container images often set this. Every pytest worker and script would then compile the same modules again.
+unexport PYTHONDONTWRITEBYTECODE
 
 # A shell starts background jobs with SIGINT and SIGQUIT ignored, and child processes inherit that. Tests send these signals, so
 # every recipe restores them. The option needs coreutils 8.31; a build must also work without it.
@@ -253,7 +255,7 @@ check: lint build ## Check style, generated files and published figures, and bui
 
 lint: deps-python ## Check Swift style, Python errors and types, the layering of imports, and the member core's rules
 	$(SWIFT) format lint -s -p -r $(SOURCES)
-	.ci/ruff check
+	$(PYTHON) -m ruff check
 	.ci/mypy
 	.ci/imports
 	.ci/core
