@@ -71,6 +71,20 @@ import Testing
     #expect(try check(lines.joined(separator: "\n"), Limits(seconds: 300, bytes: 1 << 20)) == .linearizable)
   }
 
+  /// The last get is wrong, so the search must exhaust its choices. Any subset of the thirty writes could precede the put.
+  @Test(arguments: ["append", "put"])
+  func theCheckerGuessesNoUnansweredWriteThatNoGetObserves(write: String) throws {
+    func call(_ name: String, _ request: String, _ outcome: String, _ response: String) -> String {
+      """
+      {:process 0, :type :invoke, :f :\(name), :key "k", :value \(request)}
+      {:process 0, :type :\(outcome), :f :\(name), :key "k", :value \(response)}
+      """
+    }
+    var calls = (0..<30).map { call(write, "\"\($0)\"", "info", "nil") }
+    calls += [call("put", #""a""#, "ok", #""a""#), call("get", "nil", "ok", #""ab""#)]
+    #expect(try check(calls.joined(separator: "\n"), Limits(seconds: 300, bytes: 1 << 20)).word == "not-linearizable")
+  }
+
   /// In each history, only a read of a past revision, hundreds of operations later, refutes a guess about a call without
   /// a response. In the first history that call is a compaction.
   @Test(arguments: [3_029_030_897, 1_080] as [UInt64])

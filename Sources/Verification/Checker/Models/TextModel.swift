@@ -139,6 +139,11 @@ struct TextModel: Model {
     if case .get = steps[call] { true } else { false }
   }
 
+  /// No get matches `unseen` until a put replaces it, so a valid order stays valid without the write that leads there.
+  mutating func dependents(of call: Int, in state: StateID) -> [Int]? {
+    apply(call, to: state, by: 0) == TextModel.unseen ? [] : nil
+  }
+
   /// Appends keep the current text as a prefix until the next put.
   func mayReach(to goal: Int, _ state: StateID) -> Bool {
     if case .get(let whole, _) = steps[goal] { isPrefix(state, of: whole) } else { true }
