@@ -1,4 +1,5 @@
 // Reads build information from an executable or a library.
+import CNeedletail
 import Foundation
 
 struct Binary {
@@ -44,12 +45,15 @@ struct Binary {
   /// The text from the end of `mark` to the next control character. Uses the first match whose first byte passes
   /// `begins`.
   private func text(after mark: String, _ begins: (UInt8) -> Bool) -> String? {
-    var rest = bytes.startIndex..<bytes.endIndex
-    while let found = bytes.range(of: Data(mark.utf8), in: rest) {
-      let text = bytes[found.upperBound...].prefix(200).prefix { $0 >= 32 }
-      if begins(text.first ?? 0) { return String(decoding: text, as: UTF8.self) }
-      rest = found.upperBound..<bytes.endIndex
+    bytes.withUnsafeBytes { all in
+      var rest = all
+      // `Data.range(of:)` compares byte by byte, and every run searches megabytes.
+      while let start = rest.baseAddress, let found = nt_memmem(start, rest.count, mark, mark.utf8.count) {
+        rest = Bytes(rebasing: rest.dropFirst(found - start + mark.utf8.count))
+        let text = rest.prefix(200).prefix { $0 >= 32 }
+        if begins(text.first ?? 0) { return String(decoding: text, as: UTF8.self) }
+      }
+      return nil
     }
-    return nil
   }
 }

@@ -1,6 +1,7 @@
 // The header line of every result file: the machine, its kernel, and this binary's commit and compiler.
 import Foundation
 import NeedletailCommit
+import Synchronization
 
 enum Machine {
   static func describe(suite: String, directory: String) -> JSONLine {
@@ -35,8 +36,14 @@ enum Machine {
     return line.map { String($0.dropFirst(prefix.count)) } ?? "unknown"
   }
 
+  /// By path. A binary takes a third of a second to hash, and many configurations share one.
+  private static let hashes = Mutex<[String: String]>([:])
+
   static func sha256(_ path: String) -> String? {
-    output("sha256sum", ["--", path]).flatMap { $0.split(separator: " ").first.map(String.init) }
+    if let known = hashes.withLock({ $0[path] }) { return known }
+    let hash = output("sha256sum", ["--", path]).flatMap { $0.split(separator: " ").first.map(String.init) }
+    hashes.withLock { $0[path] = hash }
+    return hash
   }
 
   private static func contents(_ path: String) -> String? {

@@ -1,4 +1,4 @@
-// Memory: prefetch, compiler fences, membarrier.
+// Memory: prefetch, search, compiler fences, membarrier.
 #pragma once
 #include <malloc.h>
 #include <stddef.h>
@@ -11,6 +11,10 @@ static inline void nt_prefetch(const void *_Nonnull address) { __builtin_prefetc
 
 /// Into the second-level cache, for bytes that are not needed at once.
 static inline void nt_prefetch_far(const void *_Nonnull address) { __builtin_prefetch(address, 0, 2); }
+
+/// string.h declares memmem only with _GNU_SOURCE.
+const void *_Nullable nt_memmem(const void *_Nonnull bytes, size_t count, const void *_Nonnull wanted, size_t wanted_count)
+    __asm__("memmem");
 
 /// Orders loads and stores for the compiler only: the processor's half is membarrier's job.
 static inline void nt_compiler_fence(void) { __atomic_signal_fence(__ATOMIC_SEQ_CST); }
