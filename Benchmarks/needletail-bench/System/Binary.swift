@@ -39,19 +39,19 @@ struct Binary {
 
   /// The version string that the compiler embeds in the binary.
   var compiler: String? {
-    text(after: "Swift version ") { (48...57).contains($0) }.map { "Swift version " + $0 }
+    // `compilerRelease` is in the binary too, but lacks the tag in parentheses.
+    text(after: "Swift version ") { $0.first?.isNumber == true && $0.contains("(") }.map { "Swift version " + $0 }
   }
 
-  /// The text from the end of `mark` to the next control character. Uses the first match whose first byte passes
-  /// `begins`.
-  private func text(after mark: String, _ begins: (UInt8) -> Bool) -> String? {
+  /// The text from the end of `mark` to the next control character. Uses the first match that `isWanted`.
+  private func text(after mark: String, _ isWanted: (String) -> Bool) -> String? {
     bytes.withUnsafeBytes { all in
       var rest = all
       // `Data.range(of:)` compares byte by byte, and every run searches megabytes.
       while let start = rest.baseAddress, let found = nt_memmem(start, rest.count, mark, mark.utf8.count) {
         rest = Bytes(rebasing: rest.dropFirst(found - start + mark.utf8.count))
-        let text = rest.prefix(200).prefix { $0 >= 32 }
-        if begins(text.first ?? 0) { return String(decoding: text, as: UTF8.self) }
+        let text = String(decoding: rest.prefix(200).prefix { $0 >= 32 }, as: UTF8.self)
+        if isWanted(text) { return text }
       }
       return nil
     }
