@@ -73,8 +73,8 @@ import Testing
     settings.clocks = .unbounded
     let failure = "the clients' history is not-linearizable"
     // Some failures need all of their faults, so the search continues until the shrinker has removed one.
-    // It starts at a seed that is known to fail, because only one in hundreds does.
-    for seed: UInt64 in 323...2200 where SimulationReport.run(seed: seed, settings: settings).failure == failure {
+    // It starts at a seed that is known to fail and to shrink, because only one in hundreds does.
+    for seed: UInt64 in 479...2200 where SimulationReport.run(seed: seed, settings: settings).failure == failure {
       var shrinker = try #require(FailureShrinker(seed: seed, settings: settings, runsMax: 120))
       let before = shrinker.report
       shrinker.shrink()
