@@ -12,8 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness.native import Client
 from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import DENIED, NOBODY
+from harness.waiting import retrying
 
 from .procedures import FORCE, add_voter, agreed_history, remove_database, start_slow_rescue, transfer_leadership, write_everywhere
 
@@ -192,8 +194,13 @@ def write_30_mib(node: Node) -> dict[bytes, bytes]:
 
 
 def assert_stores(node: Node, pairs: dict[bytes, bytes]) -> None:
+    def read(key: bytes) -> bytes:
+        # The old release is unoptimised, and needs seconds to encode a large value as JSON.
+        with Client(node.port) as client:
+            return retrying(lambda: client.get(key)) or b""
+
     # pytest would print the values.
-    stored = {key: hashlib.sha256(node.read(key) or b"").hexdigest() for key in pairs}
+    stored = {key: hashlib.sha256(read(key)).hexdigest() for key in pairs}
     assert stored == {key: hashlib.sha256(value).hexdigest() for key, value in pairs.items()}, f"{node} lost acknowledged writes"
 
 
