@@ -20,7 +20,7 @@ QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulat
 # Python with the packages of Tests/EndToEnd/requirements.txt.
 PYTHON    = .venv-test/bin/python
 # pytest workers. Cluster tests mostly wait, so there are more workers than two cores could keep busy.
-JOBS     ?= 5
+JOBS     ?= 6
 END_TO_END = $(PYTHON) -m pytest Tests/EndToEnd -v --durations=25
 SCRIPTS  ?=
 DATA     ?= ./default.needletail
@@ -46,7 +46,7 @@ endif
 .PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
         wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
-        test-mixed-python list-end-to-end test-speed .build-toolchain bench figures check lint docs messages server-flags
+        test-mixed-python list-end-to-end test-speed .build-toolchain bench figures check lint lint-swift lint-python docs messages server-flags
 
 # $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
 describe = awk -F ':.*\#\# ' 'BEGIN { print "$(1)" } /^($(2)):.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -253,12 +253,16 @@ check: lint build ## Check style, generated files and published figures, and bui
 	python3 .ci/messages --check
 	perf/figures --check
 
-lint: deps-python ## Check Swift style, Python errors and types, the layering of imports, and the member core's rules
-	$(SWIFT) format lint -s -p -r $(SOURCES)
-	$(PYTHON) -m ruff check
-	.ci/mypy
+lint: lint-swift lint-python ## Check Swift style, Python errors and types, the layering of imports, and the member core's rules
 	.ci/imports
 	.ci/core
+
+lint-swift:
+	$(SWIFT) format lint -s -p -r $(SOURCES)
+
+lint-python: deps-python
+	$(PYTHON) -m ruff check
+	.ci/mypy
 
 docs: deps ## Generate the API reference of the Swift libraries as HTML in .build/docs
 	$(SWIFT_BUILD) --target NeedletailSnapshot
