@@ -23,9 +23,13 @@ struct HTTP2StreamTable {
 
   func free() { buckets.deallocate() }
 
+  /// A client's IDs are odd and usually consecutive. They fill consecutive buckets, and the secret decides only where
+  /// each lap around the table starts. If it multiplied the whole ID, some secrets would put all streams in one bucket.
   @inline(__always)
   private func bucket(_ id: UInt32) -> UnsafeMutablePointer<HTTP2StreamPointer?> {
-    buckets + Int(truncatingIfNeeded: (UInt64(id) &* factor) >> UInt64(truncatingIfNeeded: 64 &- bits))
+    let (number, shift) = (UInt64(id >> 1), 64 &- bits)
+    let start = (number &>> bits) &* factor
+    return buckets + Int(truncatingIfNeeded: (start &+ (number &<< shift)) &>> shift)
   }
 
   @inline(__always)
