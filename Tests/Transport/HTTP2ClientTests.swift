@@ -150,7 +150,10 @@ private final class NghttpClient {
       }
       if random.chance(60) { exchange(client, rig, &random) }
     }
-    for _ in 0..<2_000 where client.exchanges.values.contains(where: { $0.end == nil }) {
+    // With a window of one byte, each byte of a response takes a round trip.
+    let longestResponse = expected.values.map { $0.sizes.reduce(0, +) }.max() ?? 0
+    for _ in 0..<(2_000 + longestResponse) {
+      if client.exchanges.values.allSatisfy({ $0.end != nil }) { break }
       exchange(client, rig, &random)
     }
     try #require(client.goAway == nil && !rig.isOver)
