@@ -26,6 +26,7 @@ from test_waiting_reads import LARGE_VALUE, UNREAD_GETS, check_earlier_credentia
 
 MEMORY = 96 * MIB
 MAP_LOCKED = 0x2000
+SYS_CACHESTAT = 451
 
 
 class Store(NamedTuple):
@@ -319,13 +320,24 @@ def cached_share(node: Node) -> float:
     return statistics.mean(cached_pages(node))
 
 
+def cached_or_reclaimed_pages(node: Node) -> int | None:
+    """How many pages of the database file have been cached since `evict`. None before Linux 6.5."""
+    whole_file, counts = (ctypes.c_uint64 * 2)(), (ctypes.c_uint64 * 5)()
+    with (node.data / "member/db").open("rb") as file:
+        if ctypes.CDLL(None).syscall(SYS_CACHESTAT, file.fileno(), whole_file, counts, 0) != 0:
+            return None
+    cached, _, _, reclaimed, _ = counts
+    return cached + reclaimed
+
+
 def await_every_page_cached(node: Node) -> None:
-    """Each page must be cached at some time. A kernel with proactive reclaim can evict the first before the last is read."""
-    unseen = set(range(len(cached_pages(node))))
+    """Each page must be cached at some time. A kernel with proactive reclaim can evict a page before any poll has seen it."""
+    count = len(cached_pages(node))
+    unseen = set(range(count))
 
     def has_seen_all() -> bool:
         unseen.difference_update(itertools.compress(itertools.count(), cached_pages(node)))
-        return not unseen
+        return not unseen or cached_or_reclaimed_pages(node) == count
 
     assert eventually(has_seen_all, TIMEOUT), f"{len(unseen)} pages were never cached, from page {min(unseen)}"
 
@@ -360,3 +372,4 @@ def test_warming_can_be_disabled(evicted_store: Store) -> None:
     # If the flag were ignored, the thread would have read the whole file by its end.
     assert eventually(lambda: not is_warming(node))
     assert cached_share(node) < 0.5
+    assert (cached_or_reclaimed_pages(node) or 0) < len(cached_pages(node)) / 2
