@@ -1,7 +1,7 @@
 # The long checks, included by the Makefile. Each part is a target of its own. Split one that exceeds 45 minutes on two cores.
 
-SOAK_PARTS = soak-unit soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end soak-crowd \
-             soak-python soak-replica soak-local-reads
+SOAK_PARTS = soak-backend soak-modules soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end \
+             soak-crowd soak-python soak-replica soak-local-reads
 PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages test-kernels $(SOAK_PARTS)
 
 MUTANTS      ?=
@@ -32,7 +32,7 @@ SIM      = $(TESTED)/needletail-sim
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
 against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail --timed
 
-.PHONY: release-check build-asan build-old-releases sanitize soak $(PARTS) $(SOAK_PARTS)
+.PHONY: release-check build-asan build-old-releases sanitize soak soak-unit $(PARTS) $(SOAK_PARTS)
 
 release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
 	@bash .ci/dependencies cross && bash .ci/dependencies image && bash .ci/dependencies guest
@@ -93,8 +93,15 @@ soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SE
 $(SOAK_PARTS): export NEEDLETAIL_SEED = $(FRESH)
 $(SOAK_PARTS): deps-test build build-tests
 
-soak-unit: ## Run the Swift tests with ten times the seeds, and with their assertions on time
-	NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
+SOAK_UNIT_TESTS = NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
+
+soak-unit: soak-backend soak-modules ## Run both of the next two targets
+
+soak-backend: ## Run the B+tree's Swift tests with ten times the seeds
+	$(SOAK_UNIT_TESTS) --filter '^BackendTests\.'
+
+soak-modules: ## Run the other modules' Swift tests with ten times the seeds, and with their assertions on time
+	$(SOAK_UNIT_TESTS) --skip '^BackendTests\.'
 	NEEDLETAIL_TIMED=1 $(UNIT_TESTS) --jobs 1 --filter 'DeadlineTests|DutyTests|CheckerTests.VectorTests'
 
 soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
