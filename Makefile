@@ -205,6 +205,7 @@ test-released-data: build-test-lib ## Open the data of every release
 	Tests/Released/0.2.0/check.py $(TESTED)
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.3.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.4.0/check.py $(TESTED) .build-test/lib
+	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.5.0/check.py $(TESTED) .build-test/lib
 
 test-interfaces: deps-basic build build-tests ## Use every released flag, command, metric and route
 	mkdir -p .build-test/programs
