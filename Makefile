@@ -175,7 +175,7 @@ build-test-lib: deps-basic build-tests
 	$(call install-wheel,.build-test/python/dist,.build-test/python/site)
 
 build-released: deps-basic
-	.ci/previous-release 0.4.0
+	.ci/previous-release 0.5.0
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
 	$(UNIT_TESTS) --filter '$(FILTER)' --skip '$(SKIP)'
@@ -190,7 +190,7 @@ test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own te
 	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)'
 
 test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
-	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m mixed python/tests/test_previous_release.py --durations=5
+	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m 'mixed and not release' python/tests/test_previous_release.py --durations=5
 
 test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without assertions
 	Tests/C/run $(LIB)

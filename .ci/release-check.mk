@@ -68,9 +68,10 @@ fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kep
 build-old-releases: deps-basic
 	.ci/previous-release 0.2.0
 	.ci/previous-release 0.3.0
+	.ci/previous-release 0.4.0
 
-test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 and 0.3.0
-	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_release_0_3_0.py
+test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 to 0.4.0
+	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m release python/tests/test_release_0_3_0.py python/tests/test_previous_release.py
 	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
 
 test-packages: deps-test build install-test-wheel static ## Build, install and run the Debian package, the image, the wheel and the Swift package

@@ -12,8 +12,13 @@ from typing import Any, Self
 import needletail
 
 ROOT = Path(__file__).resolve().parents[2]
-CURRENT, PREVIOUS = "current", "0.4.0"
-BUILDS = {"0.3.0": ROOT / ".build-released/d045a74", PREVIOUS: ROOT / ".build-released/ae75d44", CURRENT: ROOT / ".build-test/release"}
+CURRENT, PREVIOUS = "current", "0.5.0"
+BUILDS = {
+    "0.3.0": ROOT / ".build-released/d045a74",
+    "0.4.0": ROOT / ".build-released/ae75d44",
+    PREVIOUS: ROOT / ".build-released/1b1ce00",
+    CURRENT: ROOT / ".build-test/release",
+}
 
 
 class Process:

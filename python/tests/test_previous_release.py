@@ -1,4 +1,5 @@
-"""Processes of the previous release and of this one share a database and take turns. `make test-mixed-python` runs these tests.
+"""Processes of an earlier release and of this one share a database and take turns. `make test-mixed-python` runs these tests with
+the previous release, and `make test-old-releases` with 0.4.0.
 
 NEEDLETAIL_SEED selects the edits and the steps, and NEEDLETAIL_KILLS sets the number of kills under load.
 """
@@ -15,23 +16,29 @@ from ledger import acknowledged
 from releases import BUILDS, CURRENT, PREVIOUS, Process
 
 pytestmark = pytest.mark.mixed
-BOTH = (PREVIOUS, CURRENT)
-# In 0.4.0, `sync()` does nothing unless the environment was opened with `sync=False`.
-each_syncer = pytest.mark.parametrize(
-    "writing, syncing, sync", [(PREVIOUS, CURRENT, True), (PREVIOUS, CURRENT, False), (CURRENT, PREVIOUS, False)])
+# Stands for the release that the fixture `old_version` names.
+OLD = "old"
+BOTH = (OLD, CURRENT)
+SYNCERS = [(OLD, CURRENT, True), (OLD, CURRENT, False), (CURRENT, OLD, False)]
+each_syncer = pytest.mark.parametrize("old_version, writing, syncing, sync", [
+    *((PREVIOUS, *syncer) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
+    # In 0.4.0, `sync()` does nothing unless the environment was opened with `sync=False`.
+    *(pytest.param("0.4.0", *syncer, marks=pytest.mark.release) for syncer in SYNCERS),
+])
 
 
 class Database:
     """Runs processes one step at a time, and compares the database with a model of its commits."""
 
-    def __init__(self, path, chance, stack):
+    def __init__(self, path, old_version, chance, stack):
         self.path, self.chance, self.stack = path, chance, stack
+        self.versions = {OLD: old_version, CURRENT: CURRENT}
         # The IDs of the commits. A kill of the last writer may undo all but the first `durable` of them.
         self.history, self.durable = [], 0
         self.last_writer, self.may_roll_back = None, False
 
     def open(self, release, **options):
-        return self.stack.enter_context(Process(release, "ledger", self.path, **options))
+        return self.stack.enter_context(Process(self.versions[release], "ledger", self.path, **options))
 
     def seed(self):
         return self.chance.getrandbits(32)
@@ -82,20 +89,25 @@ class Database:
         self.close(writer)
 
     def check(self):
-        for release in BOTH:
-            subprocess.run([BUILDS[release] / "needletail", "db", "check", self.path / "data.ntdb"], check=True)
+        for version in self.versions.values():
+            subprocess.run([BUILDS[version] / "needletail", "db", "check", self.path / "data.ntdb"], check=True)
 
 
 ENDINGS = [Database.close, Database.exit, Database.kill, Database.kill_in_transaction]
 
 
+@pytest.fixture(params=[PREVIOUS, pytest.param("0.4.0", marks=pytest.mark.release)])
+def old_version(request):
+    return request.param
+
+
 @pytest.fixture
-def database(tmp_path):
+def database(tmp_path, old_version):
     """After the test, the remaining processes are killed, and both releases check the file."""
     seed = int(os.environ.get("NEEDLETAIL_SEED", "1"))
     print(f"NEEDLETAIL_SEED={seed}")
     with contextlib.ExitStack() as stack:
-        database = Database(tmp_path / "db", random.Random(seed), stack)
+        database = Database(tmp_path / "db", old_version, random.Random(seed), stack)
         yield database
     database.check()
 
@@ -123,14 +135,14 @@ def test_sync_covers_a_commit_of_the_other_release(database, writing, syncing, s
 
 
 @each_syncer
-def test_sync_covers_a_commit_before_an_open_transaction_of_the_other_release(database, writing, syncing, sync):
+def test_sync_covers_a_commit_before_an_open_transaction_of_the_other_release(database, old_version, writing, syncing, sync):
     """With 0.4.0 on either side, the sync may wait for that transaction. If it returns earlier, the commit must be durable."""
     writer, syncer = database.open(writing, sync=False), database.open(syncing, sync=sync)
     database.commit(writer)
     database.begin(writer)
     with ThreadPoolExecutor(1) as pool, writer:
         call = pool.submit(database.sync, syncer)
-        if wait([call], 0.3).not_done:
+        if old_version == "0.4.0" and wait([call], 0.3).not_done:
             writer("txn.abort()")
         call.result(120)
         database.kill(writer)
@@ -138,8 +150,8 @@ def test_sync_covers_a_commit_before_an_open_transaction_of_the_other_release(da
 
 
 @pytest.mark.parametrize("aborts", [False, True])
-def test_previous_release_continues_from_a_checkpoint_during_a_transaction(database, aborts):
-    writer, old = database.open(CURRENT, sync=False), database.open(PREVIOUS)
+def test_old_release_continues_from_a_checkpoint_during_a_transaction(database, aborts):
+    writer, old = database.open(CURRENT, sync=False), database.open(OLD)
     for _ in range(10):
         database.commit(writer)
     database.begin(writer)

@@ -8,7 +8,7 @@ import pytest
 from releases import Process
 from test_turns import counter, increment
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.release
 
 
 def old_process(path, **options):

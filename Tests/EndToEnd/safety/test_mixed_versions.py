@@ -252,8 +252,8 @@ def assert_restarts_keep_history(testbed: Testbed, nodes: list[Node], programs: 
         assert agreed_history(nodes) == history
 
 
-def test_history_id_survives_upgrade_and_rollback(testbed: Testbed, previous_release: Path) -> None:
-    assert_restarts_keep_history(testbed, testbed.bootstrap(3, previous_release), [testbed.program, previous_release])
+def test_history_id_survives_upgrade_and_rollback(testbed: Testbed, release_since_0_4_0: Path) -> None:
+    assert_restarts_keep_history(testbed, testbed.bootstrap(3, release_since_0_4_0), [testbed.program, release_since_0_4_0])
 
 
 @pytest.mark.release
