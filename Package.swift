@@ -271,7 +271,7 @@ let package = Package(
         "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
-    tests("Bench", dependencies: ["needletail-bench"]),
+    tests("Bench", dependencies: ["needletail-bench", "NeedletailThreads"]),
     tests(
       "needletail",
       dependencies: [

@@ -15,11 +15,14 @@ package final class BoltFile {
   package private(set) var pagesRead: UInt64 = 0
   private let root: UInt64
   private let descriptor: Int32
+  private let canAllocate: (Int) -> Bool
   /// A bit for each page that was read.
   private var visited: [UInt64] = []
 
-  /// Throws `notBolt` if neither meta page is valid.
-  package init(_ path: String) throws(BoltError) {
+  /// Throws `notBolt` if neither meta page is valid. `canAllocate` is passed the size of each page that has overflow
+  /// pages. If it returns false, the read fails with `ENOMEM`.
+  package init(_ path: String, canAllocate: @escaping (Int) -> Bool = { _ in true }) throws(BoltError) {
+    self.canAllocate = canAllocate
     let file = open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw .io(operation: "open", code: errno) }
     do throws(BoltError) {
@@ -100,6 +103,7 @@ package final class BoltFile {
     guard run <= pages - id, run * UInt64(pageSize) <= BoltFile.pageRunMax else {
       throw .damaged(page: id, why: "invalid length of \(run) pages")
     }
+    guard canAllocate(Int(run) * pageSize) else { throw .io(operation: "read", code: ENOMEM) }
     try visit(id..<(id + run), orFree: nil)
     return try BoltPage(try read(id, pages: Int(run)), id: id)
   }

@@ -18,7 +18,7 @@ final class FrameReader {
   /// Nil until the end has been read.
   private(set) var trailer: SnapshotTrailer?
   private(set) var fileDigest: [UInt8] = []
-  private let path: String
+  let path: String
   private let descriptor: Int32
   private let seed: UInt32
   private let digest: Digest

@@ -16,6 +16,8 @@ public final class SnapshotReader {
   public var position: UInt64 { frames.position }
   /// The number of records read so far.
   public private(set) var entries: UInt64 = 0
+  /// Is passed the size of each record that spans frames. If it returns false, `next` fails with `ENOMEM`.
+  package var canAllocate: (Int) -> Bool = { _ in true }
 
   private let frames: FrameReader
   private let decompressor: Decompressor
@@ -100,7 +102,9 @@ public final class SnapshotReader {
     try gather(headSize)
     let head = assembled.withUnsafeBytes { SnapshotRecordHeader($0, header.format) }
     try check(head)
-    try gather(headSize + head.keyLength + head.valueLength)
+    let size = headSize + head.keyLength + head.valueLength
+    guard canAllocate(size) else { throw .io(operation: "read", path: frames.path, errno: ENOMEM) }
+    try gather(size)
     try assembled.withBytes { (bytes) throws(SnapshotError) in try take(head, bytes, body) }
     if assembled.capacity > 4 << 20 { assembled = [] }
   }

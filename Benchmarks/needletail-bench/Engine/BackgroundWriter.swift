@@ -1,9 +1,9 @@
 // Overwrites random records concurrently with readers, without syncing, at a given commit rate or at full speed.
-import Foundation
+import NeedletailThreads
 import Synchronization
 
 /// Unchecked Sendable: the background thread is the store's only writer, and engines allow concurrent readers. All
-/// other mutable state is atomic, or is written before `ended` is signalled and read after waiting for it.
+/// other mutable state is atomic, or is written by that thread and read after the join.
 final class BackgroundWriter: @unchecked Sendable {
   struct Work {
     var records: UInt64 = 0
@@ -22,18 +22,17 @@ final class BackgroundWriter: @unchecked Sendable {
   private let isStopping = Atomic(false)
   private var work = Work()
   private var failure: (any Error)?
-  private let ended = DispatchSemaphore(value: 0)
+  private var thread: Thread?
 
   /// `write` publishes one batch. `rate` is in commits per second, or nil for full speed.
-  init(n: UInt64, rate: Int?, write: @escaping (RecordBlock) throws -> Void) {
+  init(n: UInt64, rate: Int?, write: @escaping (RecordBlock) throws -> Void) throws {
     self.write = write
     self.n = n
     self.rate = rate
-    Thread { self.run() }.start()
+    thread = try Thread("writer") { self.run() }
   }
 
   private func run() {
-    defer { ended.signal() }
     let batch = rate == nil ? 100 : Self.pacedBatch
     let records = RecordBlock()
     let start = nanoseconds()
@@ -42,7 +41,7 @@ final class BackgroundWriter: @unchecked Sendable {
     do {
       // At least one commit, even if this thread is first scheduled after the reads have ended.
       repeat {
-        records.fill(batch) { _ in rng.below(n) }
+        try records.fill(batch) { _ in rng.below(n) }
         try write(records)
         commits += 1
         // The schedule is fixed, so a writer that was late catches up.
@@ -57,7 +56,7 @@ final class BackgroundWriter: @unchecked Sendable {
 
   func stop() throws -> Work {
     isStopping.store(true, ordering: .relaxed)
-    ended.wait()
+    thread?.join()
     if let failure { throw failure }
     return work
   }

@@ -10,7 +10,8 @@ struct EngineLibrary {
   }
   /// RocksDB's soname changes with every minor release, so only the development package has a stable file name.
   static let rocksDB = EngineLibrary("RocksDB", files: ["librocksdb.so"], package: "librocksdb-dev") {
-    nt_rocksdb_bind($0)
+    UncaughtException.install(in: $0)
+    return nt_rocksdb_bind($0)
   }
   static let needletail = EngineLibrary(
     "libneedletail", files: ["libneedletail.so.0"], package: "it with `make lib install-lib`", bind: CFunctions.bind)

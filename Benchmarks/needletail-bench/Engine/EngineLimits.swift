@@ -13,6 +13,23 @@ extension EngineName {
   }
 }
 
+extension Setup<EngineName> {
+  /// The memory in which the engine keeps the current records. The others keep them in the page cache.
+  fileprivate var memoryBytes: Int {
+    let n = Int(Record.count)
+    switch base {
+    case .backend, .c, .lmdb, .lmdbWriteMap: return 0
+    // A header, an offset and up to four table entries per record.
+    case .hash: return n * (Record.length + 48)
+    case .rocksdb:
+      let bytes = n * (Record.length + 16)
+      let cache = words.contains { $0.contains("block_cache") } ? 0 : bytes
+      // Two write buffers of 64 MiB. A flush or a compaction holds several copies of its current record.
+      return cache + min(bytes, 128 << 20) + 4 * Record.valueLengthMax
+    }
+  }
+}
+
 extension [Setup<EngineName>] {
   /// Skips a file's keys that one of the engines cannot store, so that all get the same records.
   func limitingKeys(of dataset: Dataset) -> Dataset {
@@ -28,22 +45,22 @@ extension [Setup<EngineName>] {
         "engine \(setup.label) cannot store keys of \(Record.keyLengthMax) bytes; "
           + "use a key size of at most \(setup.base.keyLengthMax)")
     }
-    let bytes = Double(n) * Double(Record.length)
-    func check(copies: Int, of resource: String, available: Double) throws {
-      guard bytes * Double(copies) > available else { return }
-      throw BenchError(
-        "\(n) records of \(Record.length) bytes need at least \(readable(bytes * Double(copies)))B of \(resource), "
-          + "but \(readable(available))B are available; use fewer records or smaller values")
-    }
-    // All stores exist at the same time.
-    let tables = count { $0.base == .hash }
-    if tables > 0 {
-      try check(copies: tables, of: "memory", available: Double(ProcessInfo.processInfo.physicalMemory))
-    }
     var status = statvfs()
     // Some file systems report no size.
     guard let directory, statvfs(directory, &status) == 0, status.f_blocks > 0 else { return }
+    // All stores exist at the same time.
+    let bytes = Double(n) * Double(Record.length) * Double(count { $0.base != .hash })
     let free = Double(status.f_bavail) * Double(status.f_frsize)
-    try check(copies: count - tables, of: "disk space in \(directory)", available: free)
+    guard bytes > free else { return }
+    throw BenchError(
+      "\(n) records of \(Record.length) bytes need at least \(readable(bytes))B of disk space in \(directory), "
+        + "but \(readable(free))B are available; use fewer records or smaller values")
+  }
+
+  func checkMemory() throws {
+    let labels = filter { $0.memoryBytes > 0 }.map(\.label)
+    guard !labels.isEmpty else { return }
+    try FreeMemory.require(
+      reduce(0) { $0 + $1.memoryBytes }, for: "their copies in " + labels.joined(separator: " and "))
   }
 }

@@ -216,7 +216,7 @@ final class Slot<Store: Engine>: EngineSlot {
   /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them and learn
   /// its record hints.
   private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
-    let key = KeyBlock(capacity: 1)
+    let key = try KeyBlock(capacity: 1)
     defer { withExtendedLifetime(key) {} }
     for id in 0..<n {
       guard try reader.transaction({ try $0.get(key.key(id)) }) != nil else {
@@ -227,7 +227,7 @@ final class Slot<Store: Engine>: EngineSlot {
 
   func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work) {
     let store = try opened()
-    let writer = BackgroundWriter(n: n, rate: rate) { try store.write($0, durable: false) }
+    let writer = try BackgroundWriter(n: n, rate: rate) { try store.write($0, durable: false) }
     let result = Result { try body() }
     let work = try writer.stop()
     return (try result.get(), work)

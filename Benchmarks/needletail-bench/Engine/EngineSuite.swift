@@ -27,6 +27,7 @@ final class EngineSuite {
       return Store(
         setup: setup, directory: directory, slot: setup.makeSlot(directory: directory, keepsStores: keepsStores))
     }
+    try engines.checkMemory()
   }
 
   func close() { for store in stores { store.slot.close() } }

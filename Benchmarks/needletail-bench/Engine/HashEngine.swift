@@ -31,7 +31,9 @@ final class HashEngine: Engine {
   /// Zeroed memory in huge pages, like the file mappings of the other engines.
   private static func memory(_ bytes: Int) throws -> UnsafeMutableRawPointer {
     let start = mmap(nil, max(1, bytes), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
-    guard let start, start != MAP_FAILED else { throw BenchError("hash: cannot allocate \(bytes) bytes") }
+    guard let start, start != MAP_FAILED else {
+      throw BenchError.noMemory("hash cannot allocate \(readable(bytes: bytes))")
+    }
     madvise(start, bytes, MADV_HUGEPAGE)
     return start
   }

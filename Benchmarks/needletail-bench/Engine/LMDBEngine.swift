@@ -4,6 +4,7 @@ import CLMDB
 import Glibc
 
 private func check(_ code: Int32, _ what: String) throws {
+  if code == ENOMEM { throw BenchError.noMemory("lmdb: \(what): cannot allocate or map memory") }
   if code != MDB_SUCCESS { throw BenchError("lmdb: \(what): \(String(cString: mdb_strerror(code)))") }
 }
 

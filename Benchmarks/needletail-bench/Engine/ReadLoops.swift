@@ -31,7 +31,7 @@ extension ReadTest {
   /// Runs the test on one reader. The keys depend only on the plan.
   func run<Reader: EngineReader & ~Copyable>(_ reader: inout Reader, _ plan: ReadPlan) throws -> Measurement {
     let (block, next) = (
-      KeyBlock(capacity: ReadLoop.transactionLength), keys.ids(n: plan.n, seed: plan.seed, plan.zipf)
+      try KeyBlock(capacity: ReadLoop.transactionLength), keys.ids(n: plan.n, seed: plan.seed, plan.zipf)
     )
     defer { withExtendedLifetime(block) {} }
     let prepare = { block.fill(ReadLoop.transactionLength, areMissing: keys == .missing) { _ in next() } }

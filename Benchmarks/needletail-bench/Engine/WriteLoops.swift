@@ -13,7 +13,7 @@ extension WriteTest {
   fileprivate var batchCount: Int { syncs == .eachBatch && records > 1 ? max(20, batches / Self.divisor) : batches }
 
   func run(_ store: any Engine) throws -> Measurement {
-    let state = WriteLoop(self, store)
+    let state = try WriteLoop(self, store)
     try loop(state)()
     return state.result
   }
@@ -30,15 +30,18 @@ final class WriteLoop {
   private let store: any Engine
   private let n = Record.count
   private let records = RecordBlock()
-  private let key = KeyBlock(capacity: 1)
+  private let key: KeyBlock
 
-  fileprivate init(_ test: WriteTest, _ store: any Engine) { (self.test, self.store) = (test, store) }
+  fileprivate init(_ test: WriteTest, _ store: any Engine) throws {
+    (self.test, self.store) = (test, store)
+    key = try KeyBlock(capacity: 1)
+  }
 
   /// Loads in random order, in batches. The single sync at the end is timed.
   func load() throws {
     let order = Permutation(count: n)
     try forEachBatch(of: 0..<n) { ids in
-      records.fill(ids.count) { order(ids.lowerBound + UInt64($0)) }
+      try records.fill(ids.count) { order(ids.lowerBound + UInt64($0)) }
       try timeBatch { try store.write(records, durable: false) }
     }
     try time(store.sync)
@@ -48,7 +51,7 @@ final class WriteLoop {
   func bulk() throws {
     try time(store.beginBulk)
     try forEachBatch(of: 0..<n) { ids in
-      records.fill(ids.count) { ids.lowerBound + UInt64($0) }
+      try records.fill(ids.count) { ids.lowerBound + UInt64($0) }
       try timeBatch { try store.bulk(records) }
     }
     try time(store.endBulk)
@@ -59,11 +62,11 @@ final class WriteLoop {
   func queue() throws {
     let length = min(n / 2, Self.queueLengthMax)
     try forEachBatch(of: 0..<length) { ids in
-      records.fill(ids.count) { ids.lowerBound + UInt64($0) }
+      try records.fill(ids.count) { ids.lowerBound + UInt64($0) }
       try store.write(records, durable: false)
     }
     try forEachBatch(of: length..<max(1, 2 * length)) { ids in
-      records.fill(ids.count, deleting: ids.lowerBound - length..<ids.upperBound - length) {
+      try records.fill(ids.count, deleting: ids.lowerBound - length..<ids.upperBound - length) {
         ids.lowerBound + UInt64($0)
       }
       try timeBatch { try store.write(records, durable: false) }
@@ -75,7 +78,7 @@ final class WriteLoop {
     let next = choices()
     if test.syncs == .atEnd { try store.sync() }
     for _ in 0..<test.batchCount {
-      records.fill(test.batch) { _ in next() }
+      try records.fill(test.batch) { _ in next() }
       try timeBatch { try store.write(records, durable: test.syncs == .eachBatch) }
     }
     if test.syncs == .atEnd { try time(store.sync) }
@@ -85,9 +88,11 @@ final class WriteLoop {
   /// Overwrites with concurrent syncs, like a server's checkpoints. `overwrite` alone favors an engine that defers work.
   func churn() throws {
     let (next, syncs) = (choices(), BackgroundSync(store.sync))
+    // After an error, the store is closed.
+    defer { try? syncs.finish() }
     try store.sync()
     for batch in 1...test.batchCount {
-      records.fill(test.batch) { _ in next() }
+      try records.fill(test.batch) { _ in next() }
       try timeBatch {
         if batch % Self.batchesPerSync == 0 { try syncs.begin() }
         try store.write(records, durable: false)

@@ -131,7 +131,7 @@ struct ServerMatrix: Suite {
     guard dataset.source == .existing, let target else { return nil }
     let keys = try target.keys(under: dataset.keyPrefix, limit: Int(dataset.count))
     guard !keys.isEmpty else { throw BenchError("\(target.label) has no keys under the prefix \(dataset.keyPrefix)") }
-    return RecordTable(keys: keys)
+    return try RecordTable(keys: keys)
   }
 
   /// The header line records the probes, so that a resumed run chooses the same rates.

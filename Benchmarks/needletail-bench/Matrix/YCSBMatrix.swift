@@ -62,6 +62,7 @@ struct YCSBMatrix: Suite {
     var all = engines.limitingKeys(of: dataset)
     all.count = most
     try session.use(all)
+    try engines.checkMemory()
     let conditions = ["operations": "\(operations)"]
     var targets: [YCSBTarget] = []
     defer { for target in targets { target.close() } }

@@ -7,14 +7,14 @@ final class KeyBlock {
   private let bytes: UnsafeMutableRawPointer
   private let list: UnsafeMutablePointer<Bytes>
 
-  init(capacity: Int) {
+  init(capacity: Int) throws {
     self.capacity = capacity
-    bytes = .allocate(byteCount: capacity * (Record.keyLengthMax + 1), alignment: 64)
+    bytes = try FreeMemory.allocate(capacity * (Record.keyLengthMax + 1), for: "a block of keys")
     list = .allocate(capacity: capacity)
   }
 
   deinit {
-    bytes.deallocate()
+    free(bytes)
     list.deallocate()
   }
 
@@ -38,30 +38,38 @@ final class KeyBlock {
 final class RecordBlock {
   /// The number of puts.
   @exclusivity(unchecked) private(set) var count = 0
-  @exclusivity(unchecked) private var bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 64, alignment: 64)
+  @exclusivity(unchecked) private var bytes = UnsafeMutableRawBufferPointer(start: nil, count: 0)
   /// The bounds of each key and value.
   @exclusivity(unchecked) private var offsets = [0]
+  @exclusivity(unchecked) private var ids: [UInt64] = []
 
-  deinit { bytes.deallocate() }
+  deinit { free(bytes.baseAddress) }
 
   /// The indexes of the keys to delete.
   var deletions: Range<Int> { count..<offsets.count / 2 }
 
   /// Replaces the edits with puts of the records that `id` returns.
-  func fill(_ count: Int, deleting deleted: Range<UInt64> = 0..<0, id: (_ index: Int) -> UInt64) {
+  func fill(_ count: Int, deleting deleted: Range<UInt64> = 0..<0, id: (_ index: Int) -> UInt64) throws {
+    ids.removeAll(keepingCapacity: true)
+    for i in 0..<count { ids.append(id(i)) }
+    try reserve(ids.reduce(0) { $0 + Record.length(of: $1) } + deleted.reduce(0) { $0 + Record.keyLength(of: $1) })
     offsets.removeLast(offsets.count - 1)
     self.count = count
-    for i in 0..<count { append(id(i), hasValue: true) }
+    for id in ids { append(id, hasValue: true) }
     for id in deleted { append(id, hasValue: false) }
+  }
+
+  private func reserve(_ length: Int) throws {
+    guard length >= bytes.count else { return }
+    free(exchange(&bytes, with: UnsafeMutableRawBufferPointer(start: nil, count: 0)).baseAddress)
+    // Batches of mixed sizes differ a little.
+    let capacity = length + length / 8 + 1
+    let memory = try FreeMemory.allocate(capacity, copies: 2, for: "a batch of \(readable(bytes: length))")
+    bytes = UnsafeMutableRawBufferPointer(start: memory, count: capacity)
   }
 
   private func append(_ id: UInt64, hasValue: Bool) {
     let start = offsets[offsets.count - 1]
-    if start + Record.length(of: id) > bytes.count {
-      let old = exchange(&bytes, with: .allocate(byteCount: 2 * (start + Record.length(of: id)), alignment: 64))
-      bytes.copyMemory(from: Bytes(rebasing: old[..<start]))
-      old.deallocate()
-    }
     let base = bytes.baseAddress.unsafelyUnwrapped
     let middle = start + Record.writeKey(id: id, to: base + start)
     offsets.append(middle)

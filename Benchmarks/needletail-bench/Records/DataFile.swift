@@ -22,20 +22,25 @@ final class DataFile {
   /// Bytes that have been read and not yet parsed.
   private var ahead: [UInt8] = []
   private var position = 0
-  private var memoryLeft = Int(MemoryLimit.forAllocation)
-  /// The prefixes of the databases or trees that have records.
-  private var namespaces: [[UInt8]] = []
+  /// The position at the end of the last line or dump entry. The parser buffers what it has read since.
+  private var recordStart = 0
+  /// Why a snapshot's reader was denied memory.
+  private var shortage: BenchError?
+  /// The prefix of the first database or tree that has records, and whether another has records too.
+  private var namespace: [UInt8]?
+  private var hasSeveralNamespaces = false
 
   /// `-` is standard input.
   static func read(_ path: String, prefix: String = "", keyLengthMax: Int = .max) throws -> RecordTable {
     let file = try DataFile(path, prefix: prefix)
-    do { try file.parse() } catch {
+    do { try file.parse() } catch let failure {
+      let error = file.shortage ?? failure
       throw BenchError("\(path)\("\(error)".hasPrefix("line ") ? "," : ":") \(error)".sanitized)
     }
     let table = file.table
-    if Set(file.namespaces).count == 1 { table.removeFromKeys(file.prefix.count..<file.namespaces[0].count) }
+    if let only = file.namespace, !file.hasSeveralNamespaces { table.removeFromKeys(file.prefix.count..<only.count) }
     if file.progress.hasShown { printToStderr("sorting the records of \(path)") }
-    table.finish(keyLengthMax: keyLengthMax)
+    try table.finish(keyLengthMax: keyLengthMax)
     guard table.entries.isEmpty else { return table }
     let limit = table.skipped > 0 ? " whose keys have at most \(keyLengthMax) bytes, which all engines can store" : ""
     throw BenchError("the data file \(path) has no records" + limit)
@@ -55,7 +60,9 @@ final class DataFile {
   deinit { close(descriptor) }
 
   private func parse() throws {
-    while ahead.count < 4096, case let more = try readChunk(), !more.isEmpty { ahead += more }
+    while ahead.count < 4096, Self.firstByte(of: ahead[...]) != UInt8(ascii: "["), case let more = try readChunk(),
+      !more.isEmpty
+    { ahead += more }
     let (isBolt, isOwn) = (
       ahead.dropFirst(16).starts(with: [0xED, 0xDA, 0x0C, 0xED]), ahead.starts(with: "NTSNAPSH".utf8)
     )
@@ -75,6 +82,11 @@ final class DataFile {
     try parseLines()
   }
 
+  /// The first byte that is neither white space nor part of a byte order mark.
+  private static func firstByte(of text: ArraySlice<UInt8>) -> UInt8? {
+    text.first { $0 == 0 || $0 > 32 && !byteOrderMark.contains($0) }
+  }
+
   // MARK: Input and output
 
   /// Empty at the end.
@@ -89,8 +101,23 @@ final class DataFile {
       filled = max(0, count)
     }
     guard count >= 0 else { throw DumpError("cannot read the data file: " + String(cString: strerror(errno))) }
+    let (pending, step) = (position - recordStart, FreeMemory.checkedBytes)
+    if pending / step < (pending + count) / step {
+      do { try requireMemory(forParsing: pending + count) } catch { throw DumpError("\(error)") }
+    }
     advance(to: position + count)
     return chunk
+  }
+
+  /// A parser's buffers double as they grow, and hold the old bytes until they are copied.
+  private func requireMemory(forParsing bytes: Int) throws(BenchError) {
+    guard bytes >= FreeMemory.checkedBytes else { return }
+    try FreeMemory.require(3 * bytes, for: "parsing a record of at least \(readable(bytes: bytes))")
+  }
+
+  private func canAllocate(_ bytes: Int) -> Bool {
+    do { try requireMemory(forParsing: bytes) } catch { shortage = error }
+    return shortage == nil
   }
 
   private func advance(to position: Int) {
@@ -105,18 +132,29 @@ final class DataFile {
     guard !key.isEmpty else { throw BenchError("the key is empty") }
     let length = table.prefix.count + key.count + (value?.count ?? 0)
     guard length <= Self.lineMax else { throw BenchError("a record is longer than 1 GiB") }
-    memoryLeft -= length + 40
-    guard memoryLeft > 0 else { throw BenchError("the records do not fit in memory: use a part of them") }
-    if namespaces.last != table.prefix { namespaces.append(table.prefix) }
-    table.add(key, value)
+    if namespace == nil { namespace = table.prefix }
+    if namespace != table.prefix { hasSeveralNamespaces = true }
+    try table.add(key, value)
   }
 
   // MARK: Formats
 
   private func parseLines() throws {
-    var (line, number) = ([UInt8](), 1)
+    var (line, number, isBlank) = ([UInt8](), 1, true)
     var reader = PairLineReader(isLenient: true)
+    func append(_ text: ArraySlice<UInt8>) throws {
+      // An array is often a single line with the whole file, so it is rejected before that is read.
+      if isBlank, let first = Self.firstByte(of: text) {
+        guard first != UInt8(ascii: "[") else {
+          throw DumpError(line: number, "expected one object per line, not an array: convert it with `jq -c '.[]'`")
+        }
+        isBlank = false
+      }
+      line += text
+      guard line.count <= Self.lineMax else { throw DumpError(line: number, "the line is longer than 1 GiB") }
+    }
     func endLine() throws {
+      try requireMemory(forParsing: line.count)
       // Concatenated files may each have a byte order mark.
       if line.starts(with: Self.byteOrderMark) { line.removeFirst(3) }
       if line.contains(where: { $0 > 32 }) {
@@ -129,17 +167,16 @@ final class DataFile {
           throw DumpError(line: number, "\(error)" + form)
         }
       }
-      line.removeAll(keepingCapacity: true)
-      number += 1
+      line.removeAll(keepingCapacity: line.count < FreeMemory.checkedBytes)
+      (number, isBlank, recordStart) = (number + 1, true, position)
     }
     while case var rest = try nextChunk()[...], !rest.isEmpty {
       while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
-        line += rest[..<end]
+        try append(rest[..<end])
         try endLine()
         rest = rest[(end + 1)...]
       }
-      line += rest
-      guard line.count <= Self.lineMax else { throw DumpError(line: number, "the line is longer than 1 GiB") }
+      try append(rest)
     }
     try endLine()
   }
@@ -150,7 +187,9 @@ final class DataFile {
     while let section = try reader.nextSection() {
       enter(namespace: section.name ?? "")
       if section.name != nil { names += 1 }
+      recordStart = position
       while try reader.nextEntry() {
+        recordStart = position
         if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) {
           described += 1
         } else {
@@ -166,7 +205,7 @@ final class DataFile {
 
   private func parseEtcdSnapshot() throws {
     if !EtcdSnapshot.isDatabaseCopy(path) { try EtcdSnapshot.checkDigest(path) }
-    try EtcdSnapshot(path).forEachVersion { key, value, bytesRead in
+    try EtcdSnapshot(path, canAllocate: canAllocate).forEachVersion { key, value, bytesRead in
       try add(key, value)
       advance(to: bytesRead)
     }
@@ -175,6 +214,7 @@ final class DataFile {
   /// A server's snapshot gives its live keys, and the backup of an embedded database all of its trees.
   private func parseSnapshot() throws {
     let reader = try SnapshotReader(path)
+    reader.canAllocate = canAllocate
     let (names, isServer) = (reader.header.trees.map(\.name), reader.header.words[StoreWord.format] != 0)
     var (lastTree, isWanted) = (-1, false)
     func take(_ tree: Int, _ key: Bytes, _ value: Bytes) throws(SnapshotError) {

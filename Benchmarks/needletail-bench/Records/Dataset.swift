@@ -1,6 +1,5 @@
 // The records that a measurement reads and writes.
 import Foundation
-import NeedletailBackend
 
 struct Dataset: Codable {
   enum Source: Equatable, Codable {
@@ -42,17 +41,15 @@ struct Dataset: Codable {
   func makeTable() throws -> RecordTable? {
     if case .file(let path) = source { return try DataFile.read(path, prefix: keyPrefix, keyLengthMax: keyLengthMax) }
     guard source == .generated, case .table(let key) = shape.row.keys else { return nil }
-    let needed = Int(count) * (keyPrefix.utf8.count + key(0).count + 40)
-    guard needed < MemoryLimit.forAllocation else {
-      throw BenchError("the keys of the shape \(shape) need \(readable(bytes: needed)) of memory: lower 'n'")
-    }
+    try FreeMemory.require(
+      Int(count) * (keyPrefix.utf8.count + key(0).count + 24), for: "the keys of the shape \(shape)")
     let table = RecordTable(prefix: keyPrefix)
     var progress = ProgressLine("generating the keys of the shape \(shape)")
     for index in 0..<count {
-      table.add(key(index))
+      try table.add(key(index))
       progress.show(percent(Double(index) / Double(count)))
     }
-    table.finish()
+    try table.finish()
     return table
   }
 

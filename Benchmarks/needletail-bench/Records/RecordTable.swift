@@ -1,4 +1,5 @@
-// Records in memory, in the order of their keys. A record takes its own bytes and 16 more, and twice that while sorting.
+// Records in memory, in the order of their keys. A record takes its own bytes and 16 more, or 24 while sorting.
+import Glibc
 
 final class RecordTable {
   struct Entry {
@@ -11,7 +12,7 @@ final class RecordTable {
     @inline(__always) var value: Bytes { Bytes(start: start + Int(keyLength), count: Int(valueLength)) }
   }
 
-  private static let chunkBytes = 16 << 20
+  private static let chunkBytes = 4 << 20
 
   /// Empty until `finish`.
   private(set) var entries = UnsafeBufferPointer<Entry>(start: nil, count: 0)
@@ -21,69 +22,92 @@ final class RecordTable {
   private(set) lazy var hash = entries.reduce(0) { $1.value.hash(seed: $1.key.hash(seed: $0)) } >> 16
   /// Precedes the keys that are added.
   var prefix: [UInt8]
-  @exclusivity(unchecked) private var added: [Entry] = []
-  private var chunks: [UnsafeMutableRawBufferPointer] = []
-  private var used = 0
+  /// The first `count` entries are in use. An `Array` would double, and abort if it could not.
+  @exclusivity(unchecked) private var index = UnsafeMutableBufferPointer<Entry>(start: nil, count: 0)
+  @exclusivity(unchecked) private var count = 0
+  private var chunks: [UnsafeMutableRawPointer] = []
+  /// The free part of the current chunk.
+  private var unused = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
   init(prefix: String = "") { self.prefix = Array(prefix.utf8) }
 
-  convenience init(keys: [[UInt8]]) {
+  convenience init(keys: [[UInt8]]) throws {
     self.init()
-    for key in keys { add(key) }
-    finish()
+    for key in keys { try add(key) }
+    try finish()
   }
 
   deinit {
-    entries.deallocate()
-    for chunk in chunks { chunk.deallocate() }
+    free(index.baseAddress)
+    for chunk in chunks { free(chunk) }
   }
 
-  func add(_ key: [UInt8], _ value: [UInt8] = []) {
-    key.withUnsafeBytes { key in value.withUnsafeBytes { add(key, $0) } }
+  func add(_ key: [UInt8], _ value: [UInt8] = []) throws {
+    try key.withUnsafeBytes { key in try value.withUnsafeBytes { try add(key, $0) } }
   }
 
   /// The last record of a key wins. A nil value deletes the key. Both must be shorter than 2 GiB.
-  func add(_ key: Bytes, _ value: Bytes?) {
+  func add(_ key: Bytes, _ value: Bytes?) throws {
+    if count == index.count { try growIndex() }
     let keyLength = prefix.count + key.count
-    let start = allocate(keyLength + (value?.count ?? 0))
+    let start = try allocate(keyLength + (value?.count ?? 0))
     key.copy(to: start + prefix.withUnsafeBytes { $0.copy(to: start) })
-    added.append(
-      Entry(start: start, keyLength: Int32(keyLength), valueLength: Int32(value?.copy(to: start + keyLength) ?? -1)))
+    index[count] = Entry(
+      start: start, keyLength: Int32(keyLength), valueLength: Int32(value?.copy(to: start + keyLength) ?? -1))
+    count += 1
   }
 
-  private func allocate(_ count: Int) -> UnsafeMutableRawPointer {
-    if used + count >= chunks.last?.count ?? 0 {
-      chunks.append(.allocate(byteCount: max(count, Self.chunkBytes), alignment: 16))
-      used = 0
+  /// Constant steps suffice, because `realloc` remaps a large block instead of copying it.
+  private func growIndex() throws {
+    try FreeMemory.require(Self.chunkBytes, for: "their index")
+    let bytes = index.count * MemoryLayout<Entry>.stride + Self.chunkBytes
+    guard let memory = realloc(index.baseAddress, bytes) else {
+      throw BenchError.noMemory("cannot allocate \(readable(bytes: bytes)) for their index")
     }
-    defer { used += count }
-    return chunks[chunks.count - 1].baseAddress.unsafelyUnwrapped + used
+    index = UnsafeMutableRawBufferPointer(start: memory, count: bytes).bindMemory(to: Entry.self)
+  }
+
+  private func allocate(_ length: Int) throws -> UnsafeMutableRawPointer {
+    if length >= unused.count {
+      // A large record gets a chunk of its own, so that little of the current one is wasted.
+      if length >= FreeMemory.checkedBytes { return try addChunk(length) }
+      unused = UnsafeMutableRawBufferPointer(start: try addChunk(Self.chunkBytes), count: Self.chunkBytes)
+    }
+    defer { unused = UnsafeMutableRawBufferPointer(rebasing: unused[length...]) }
+    return unused.baseAddress.unsafelyUnwrapped
+  }
+
+  private func addChunk(_ bytes: Int) throws -> UnsafeMutableRawPointer {
+    let chunk = try FreeMemory.allocate(bytes, for: "the next of them")
+    chunks.append(chunk)
+    return chunk
   }
 
   /// Removes these bytes from every key that has been added.
   func removeFromKeys(_ range: Range<Int>) {
-    for i in added.indices {
-      (added[i].start + range.count).copyMemory(from: added[i].start, byteCount: range.lowerBound)
-      added[i].start += range.count
-      added[i].keyLength -= Int32(range.count)
+    for i in 0..<count {
+      (index[i].start + range.count).copyMemory(from: index[i].start, byteCount: range.lowerBound)
+      index[i].start += range.count
+      index[i].keyLength -= Int32(range.count)
     }
   }
 
-  func finish(keyLengthMax: Int = .max) {
-    // The sort is stable, so a key's last record stays its last.
+  func finish(keyLengthMax: Int = .max) throws {
+    // The sort is stable, so a key's last record stays its last. For that it allocates a buffer for half of the entries.
+    try FreeMemory.require(count / 2 * MemoryLayout<Entry>.stride, for: "sorting them")
+    var added = UnsafeMutableBufferPointer(rebasing: index[..<count])
     added.sort { $0.key.compare($1.key) < 0 }
-    let kept = UnsafeMutablePointer<Entry>.allocate(capacity: added.count)
-    var count = 0
+    count = 0
     for (i, entry) in added.enumerated() where entry.valueLength >= 0 {
       if i + 1 < added.count, entry.key.compare(added[i + 1].key) == 0 { continue }
       if entry.key.count > keyLengthMax {
         skipped += 1
       } else {
-        kept[count] = entry
+        index[count] = entry
         count += 1
       }
     }
-    (entries, added) = (UnsafeBufferPointer(start: kept, count: count), [])
+    entries = UnsafeBufferPointer(rebasing: index[..<count])
   }
 
   func lengths(of part: (Entry) -> Bytes) -> (mean: Int, max: Int) {

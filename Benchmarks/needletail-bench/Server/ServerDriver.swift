@@ -13,21 +13,33 @@ final class ServerDriver {
 
   /// Puts every record once.
   func load(_ server: any MeasuredServer) throws -> LoadResult {
-    try guarded(server, "put") { try everyRecord(.put, server) }
+    try Self.requireBuffers(for: Self.loadingShape)
+    return try guarded(server, "put") { try everyRecord(.put, server) }
+  }
+
+  /// Fewer large records are in flight, because the server buffers them in memory.
+  private static var loadingShape: LoadShape {
+    LoadShape(connections: 16, depth: max(1, min(64, (256 << 10) / Record.length)))
+  }
+
+  /// A connection's buffers double until they hold its largest record, and the others that are in flight with it.
+  private static func requireBuffers(for shape: LoadShape, keysPerRequest: Int = 1) throws {
+    let others = max(shape.depth, min(keysPerRequest, Int(clamping: Record.count))) - 1
+    let bytes = 2 * shape.connections * (Record.valueLengthMax + others * Record.length)
+    try FreeMemory.require(bytes, for: "the buffers of \(counted("\(shape.connections)", "connection"))")
   }
 
   /// Runs `test` once on every record. After an interrupt, `load` blocks forever on an error, but this function throws.
   /// A signal handler may therefore call it.
   func everyRecord(_ test: ServerTest, _ server: any MeasuredServer) throws -> LoadResult {
-    // Fewer large records are in flight, because the server buffers them in memory.
-    let shape = LoadShape(connections: 16, depth: max(1, min(64, (256 << 10) / Record.length)))
-    return try closedLoop(server, shape, OperationSource(test, records: records, seed: 0), .everyRecord)
+    try closedLoop(server, Self.loadingShape, OperationSource(test, records: records, seed: 0), .everyRecord)
   }
 
   /// A closed loop of the operations that `script` returns for each connection.
   func run(_ server: any MeasuredServer, _ shape: LoadShape, script: @escaping (Int) -> ServerOperation?) throws
     -> ServerMeasurement
   {
+    try Self.requireBuffers(for: shape)
     let source = OperationSource(.get, records: records, seed: 0)
     return try observed(server) { [self] _ in
       ServerMeasurement(result: try guarded(server, "ycsb") { try closedLoop(server, shape, source, .script(script)) })
@@ -36,6 +48,7 @@ final class ServerDriver {
 
   /// Measures one load. Its writer, if it has one, puts random records over a separate connection.
   func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> ServerMeasurement {
+    try Self.requireBuffers(for: load.shape, keysPerRequest: load.workload.keysPerRequest)
     // Restart on the main thread: a server is killed when the thread that started it exits.
     let restart_ns = load.isCold || load.restarts ? try server.restart(evicts: load.isCold) : nil
     Record.checksOnlyLength = server.name == .floor

@@ -37,6 +37,8 @@ struct ServerWorkload {
   var mix: YCSBWorkload? { if case .mix(let mix) = kind { mix } else { nil } }
 
   var writes: Bool { test == .put || mix?.writes == true }
+  /// For a mix with scans, the longest of YCSB's default lengths.
+  var keysPerRequest: Int { test == .multiget ? ServerOperation.multigetKeys : limit ?? (mix?.scans == true ? 100 : 1) }
   var needsOrderedKeys: Bool { test?.row.needsOrderedKeys == true || mix?.scans == true }
 
   /// The settings that the name does not imply.

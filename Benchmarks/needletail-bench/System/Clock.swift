@@ -1,6 +1,8 @@
 // The monotonic clock in nanoseconds, and helpers for running work on several threads.
+import Dispatch
 import Glibc
 import Histogram
+import NeedletailThreads
 import Synchronization
 
 @inline(__always)
@@ -48,37 +50,28 @@ private final class Work<Value>: @unchecked Sendable {
   func run() { outcome = Result { try body() } }
 }
 
-private protocol Runnable: AnyObject { func run() }
-extension Work: Runnable {}
-
-/// Carries the reference through pthread_create's untyped argument.
-private final class Start {
-  let work: any Runnable
-  init(_ work: any Runnable) { self.work = work }
-}
-
 /// Runs `body(0) … body(count - 1)`, each on its own thread, and waits for all.
+///
+/// No body runs unless all threads start. It would wait for the others forever, or use what the caller then closes.
 func onThreads<Value>(_ count: Int, _ body: @escaping (Int) throws -> Value) throws -> [Value] {
-  var threads: [pthread_t] = []
-  var works: [Work<Value>] = []
-  for i in 0..<count {
-    let work = Work { try body(i) }
-    var thread = pthread_t()
-    let start = Unmanaged.passRetained(Start(work))
-    let code = pthread_create(
-      &thread, nil,
-      { argument in
-        if let argument { Unmanaged<Start>.fromOpaque(argument).takeRetainedValue().work.run() }
-        return nil
-      }, start.toOpaque())
-    if code != 0 {
-      start.release()
-      throw BenchError("cannot start a thread: \(String(cString: strerror(code)))")
+  let works = (0..<count).map { i in Work { try body(i) } }
+  let (gate, mayRun) = (DispatchSemaphore(value: 0), Signal())
+  var threads: [Thread] = []
+  do {
+    defer {
+      for _ in threads { gate.signal() }
+      for thread in threads { thread.join() }
     }
-    threads.append(thread)
-    works.append(work)
+    for work in works {
+      threads.append(
+        try Thread("worker") {
+          gate.wait()
+          if mayRun.isSet { work.run() }
+        })
+    }
+    try FreeMemory.require(0, for: "the stacks of \(counted("\(count)", "thread"))", under: FreeMemory.virtual)
+    mayRun.set()
   }
-  for thread in threads { pthread_join(thread, nil) }
   return try works.map { work in
     guard let outcome = work.outcome else { throw BenchError("a thread did not finish") }
     return try outcome.get()

@@ -25,6 +25,13 @@ enum Interrupt {
 
   static func cancel(_ number: Int) { state.withLock { $0.actions.removeAll { $0.number == number } } }
 
+  /// Runs the actions and exits, from any thread.
+  static func exit(status: Int32) -> Never {
+    hasSignalArrived.store(true, ordering: .sequentiallyConsistent)
+    for action in state.withLock({ $0.actions }).reversed() { action.body() }
+    _exit(status)
+  }
+
   private static func listen() -> [any DispatchSourceSignal] {
     var sources: [any DispatchSourceSignal] = []
     for number in [SIGINT, SIGTERM, SIGHUP] {
@@ -32,11 +39,7 @@ enum Interrupt {
       // Under nohup, SIGHUP stays ignored.
       if number == SIGHUP, unsafeBitCast(before, to: Int.self) == 1 { continue }
       let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
-      source.setEventHandler {
-        hasSignalArrived.store(true, ordering: .sequentiallyConsistent)
-        for action in state.withLock({ $0.actions }).reversed() { action.body() }
-        _exit(128 + number)
-      }
+      source.setEventHandler { exit(status: 128 + number) }
       source.resume()
       sources.append(source)
     }

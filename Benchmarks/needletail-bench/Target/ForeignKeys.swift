@@ -9,6 +9,8 @@ extension ServerProcess {
       "\(label): the data directory (--\(name.isRedis ? "dir" : "data-dir")) \(setup.ownDataDirectory ?? "in " + place)"
     var target = setup
     (target.server.target, target.server.user, target.server.skipsVerification) = ([address], access.user, true)
+    // The store may have the keys of an earlier run. Each takes an array, and an entry in two sets of hashes.
+    try FreeMemory.require((Record.table?.entries.count ?? 0) * (Record.keyLength + 128), for: "the list of their keys")
     let keys: [[UInt8]]
     do { keys = try RunningServer(target).inspector.keys(under: "", limit: .max) } catch {
       throw BenchError("\(directory) cannot be checked for your keys: \(error); name a new directory")

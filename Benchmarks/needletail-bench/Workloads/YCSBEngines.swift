@@ -51,7 +51,7 @@ extension YCSBTarget {
     let batch = WriteTest.load.batch
     let block = RecordBlock()
     for first in stride(from: numbers.lowerBound, to: numbers.upperBound, by: batch) {
-      block.fill(min(batch, Int(numbers.upperBound - first))) { records.id(first + UInt64($0)) }
+      try block.fill(min(batch, Int(numbers.upperBound - first))) { records.id(first + UInt64($0)) }
       try store.write(block, durable: false)
     }
     try store.sync()
@@ -66,21 +66,24 @@ extension YCSBTarget {
   ) throws -> YCSBPart {
     var client = client
     var part = YCSBPart()
-    let keyBlock = KeyBlock(capacity: block)
-    defer { withExtendedLifetime(keyBlock) {} }
+    let keyBlock: KeyBlock
     let records = (0..<block).map { _ in RecordBlock() }
     var reader: Store.Reader
-    do { reader = try store.makeReader() } catch {
+    do {
+      keyBlock = try KeyBlock(capacity: block)
+      reader = try store.makeReader()
+    } catch {
       line.wait()
       throw error
     }
+    defer { withExtendedLifetime(keyBlock) {} }
     line.wait()
     var round = 0
     while part.operations < operations {
       let some = (0..<min(block, operations - part.operations)).map { _ in client.next() }
       let keys = keyBlock.fill(some.count) { some[$0].id }
       for (i, operation) in some.enumerated() {
-        if operation.step.writes { records[i].fill(1) { _ in operation.id } }
+        if operation.step.writes { try records[i].fill(1) { _ in operation.id } }
         part.counts[operation.step, default: 0] += 1
       }
       if round % samplePeriod == 1 {

@@ -29,10 +29,11 @@ package struct EtcdSnapshot {
     return true
   }
 
-  package init(_ path: String) throws(SnapshotError) {
+  /// See `BoltFile` for `canAllocate`.
+  package init(_ path: String, canAllocate: @escaping (Int) -> Bool = { _ in true }) throws(SnapshotError) {
     self.path = path
     do throws(BoltError) {
-      file = try BoltFile(path)
+      file = try BoltFile(path, canAllocate: canAllocate)
       buckets = try file.buckets()
     } catch { throw EtcdSnapshot.error(error, path) }
   }
