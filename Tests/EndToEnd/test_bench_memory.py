@@ -84,6 +84,10 @@ def test_input_exceeds_the_cgroup(bench: Bench, cgroup: Path, name: str) -> None
     assert_rejected(run(bench, f"{ENGINE} --data-file -", f"echo $$ > {cgroup}/cgroup.procs", endless(name)), "cgroup")
 
 
+def test_limit_is_too_low_to_start(bench: Bench) -> None:
+    assert_rejected(run(bench, f"{ENGINE} {save(bench, [1])}", f"ulimit -d {24 * 1024}"), "own threads")
+
+
 def test_records_within_the_limit_are_measured(bench: Bench) -> None:
     status, text = run(bench, f"{ENGINE} {save(bench, [2000] * 1000)}", ulimit(bench, "-d", 40 * MIB))
     assert status == 0, text

@@ -53,6 +53,8 @@ struct MatrixRun {
   var isMatrix: Bool { settings != nil }
 
   func run(_ suite: some Suite) throws {
+    // Foundation and Dispatch start threads for child processes and signals, and wait forever if they cannot.
+    try FreeMemory.require(32 << 20, for: "the benchmark's own threads", under: FreeMemory.virtual)
     var suite = suite
     for case .file(let path) in suite.matrix.datasets.map(\.source) { try options.checkOutput(spares: path) }
     try suite.askForPasswords()
