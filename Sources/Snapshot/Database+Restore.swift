@@ -51,7 +51,6 @@ extension Database {
     do { reader = try makeReader() } catch { throw .database(error) }
     defer { reader.free() }
     let view = reader.pin()
-    defer { reader.unpin() }
     do { try view.checkOpen() } catch { throw .database(error) }
     let names = view.treeNames
     let loader = try DatabaseLoader(path, pageSize: pageSize ?? self.pageSize, trees: Array(names))

@@ -99,7 +99,6 @@ package final class SnapshotStream {
       // `deinit` does not run for a partly initialized object.
       raw.deallocate()
       stored.deallocate()
-      reader.unpin()
       reader.free()
       throw error
     }
@@ -108,7 +107,6 @@ package final class SnapshotStream {
   deinit {
     raw.deallocate()
     stored.deallocate()
-    reader.unpin()
     reader.free()
   }
 

@@ -136,6 +136,28 @@ struct ClosingTests {
     }
   }
 
+  @Test func aCloseDuringTreeStatisticsUnlocksTheFileWhenTheyEnd() throws {
+    let directory = try TemporaryDirectory()
+    let path = directory.file("db")
+    try Database.open(path).update { update in
+      let tree = try update.tree("t")
+      for i in 0..<2000 { try update.put("\(i)", String(repeating: "v", count: 1000), in: tree) }
+    }
+    for _ in 0..<20 {
+      let database = try Database.open(path)
+      let calls = Atomic(0)
+      let thread = Worker(try database.reader()) { _ in
+        while (try? database.treeStatistics()) != nil { calls.add(1, ordering: .relaxed) }
+        return true
+      }
+      while calls.load(ordering: .relaxed) == 0 { sched_yield() }
+      database.close()
+      #expect(thread.join())
+      // Releasing the database would unlock the file too.
+      try withExtendedLifetime(database) { try Database.open(path).close() }
+    }
+  }
+
   @Test func aReadOnlyDatabaseRejectsWrites() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")

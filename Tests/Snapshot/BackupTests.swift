@@ -30,6 +30,35 @@ struct BackupTests {
     #expect(directory.names == ["db", "restored0", "restored512", "restored65536", "snapshot"])
   }
 
+  enum Copy: CaseIterable { case backup, compact }
+
+  @Test(arguments: Copy.allCases, [true, false])
+  func aCloseDuringACopyUnlocksTheFileWhenTheCopyEnds(copy: Copy, completes: Bool) throws {
+    let directory = try TemporaryDirectory()
+    let (path, output) = (directory.file("db"), directory.file("copy"))
+    let database = try openDatabase(path)
+    try database.update { update in
+      let tree = try update.tree("t")
+      for i in 0..<5000 { try update.put("\(i)", "value", in: tree) }
+    }
+    var closes = 0
+    func close(_: SnapshotProgress) -> Bool {
+      database.close()
+      closes += 1
+      #expect(throws: DatabaseError.inUse(path: path)) { try Database.open(path) }
+      return completes
+    }
+    do {
+      switch copy {
+      case .backup: try database.backup(to: output, progress: close)
+      case .compact: try database.compact(to: output, progress: close)
+      }
+    } catch .cancelled {}
+    #expect(closes > 0 && directory.names.contains("copy") == completes)
+    // Releasing the database would unlock the file too.
+    try withExtendedLifetime(database) { try Database.open(path).close() }
+  }
+
   /// A backup replaces the file at its path, but never the database itself, under any name.
   @Test func aBackupNeverOverwritesItsDatabase() throws {
     let directory = try TemporaryDirectory()

@@ -2,7 +2,7 @@
 //
 // Closing is safe with active readers, because it publishes a final snapshot without trees. A reader that pins later
 // reads nothing from the file. A reader that pinned earlier keeps the file open and locked until it unpins
-// (`closeFileIfUnpinned`):
+// (`ReaderHandle.unpin`):
 //
 //   closing thread                    reader
 //   1 isClosing = true                1 slot = idle
@@ -73,7 +73,7 @@ extension Database {
   }
 
   /// Called when a snapshot of a closed database has ended.
-  package func closeFileIfUnpinned() {
+  func closeFileIfUnpinned() {
     withWriter { _ in closeFile() }
   }
 
@@ -96,6 +96,7 @@ extension Database {
   func free() {
     OpenDatabases.remove(self)
     close()
+    readers.database = nil
     readers.participant?.detach()
     closeStores()
     writer.snapshots.free()

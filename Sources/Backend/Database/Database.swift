@@ -131,6 +131,7 @@ public final class Database: @unchecked Sendable {
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: verified, options: options)
     batch.attach(to: self)
+    readers.database = self
     turns?.background.attach(self)
     try start(from: opened, readOnly: options.readOnly)
     self.savesAtClose = savesAtClose && !options.readOnly
@@ -206,7 +207,6 @@ public final class Database: @unchecked Sendable {
     let reader = try makeReader()
     defer { reader.free() }
     let view = reader.pin()
-    defer { if reader.unpinAndCheckClosing() { closeFileIfUnpinned() } }
     try view.checkOpen()
     return try body(view)
   }

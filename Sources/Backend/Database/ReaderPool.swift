@@ -87,7 +87,7 @@ package struct ReaderPool: ~Copyable, @unchecked Sendable {
     if let idle = lists.withLock({ $0.idle.popLast() }) {
       reader = idle
     } else {
-      reader = PooledReader(try database.makeReader(), database, lists)
+      reader = PooledReader(try database.makeReader(), lists)
       lists.withLock { $0.all.append(reader) }
     }
     let state = reader.state ?? makeState(reader)
@@ -141,15 +141,14 @@ package struct PooledReader {
     var isReserved = false
     var state: UnsafeMutableRawPointer?
     let handle: ReaderHandle
-    let database: Unmanaged<Database>
     let lists: Unmanaged<Guarded<ReaderPool.Lists>>
   }
 
   fileprivate let record: UnsafeMutablePointer<Record>
 
-  fileprivate init(_ handle: ReaderHandle, _ database: Database, _ lists: Guarded<ReaderPool.Lists>) {
+  fileprivate init(_ handle: ReaderHandle, _ lists: Guarded<ReaderPool.Lists>) {
     record = .allocateCacheLines()
-    record.initialize(to: Record(handle: handle, database: .passUnretained(database), lists: .passUnretained(lists)))
+    record.initialize(to: Record(handle: handle, lists: .passUnretained(lists)))
   }
 
   package var handle: ReaderHandle { record.pointee.handle }
@@ -158,15 +157,14 @@ package struct PooledReader {
   /// Unpins the reader and returns it to the pool. True if the pool is closed and this was its last reader in use.
   @discardableResult @inline(__always) package func end() -> Bool {
     record.pointee.phase.store(.ending, ordering: .relaxed)
-    let isClosing = record.pointee.handle.unpinAndCheckClosing()
-    guard _fastPath(!isClosing && record.pointee.isReserved) else { return giveBack(isClosing: isClosing) }
+    let isClosing = record.pointee.handle.unpin()
+    guard _fastPath(!isClosing && record.pointee.isReserved) else { return giveBack() }
     record.pointee.phase.store(.idle, ordering: .releasing)
     return false
   }
 
-  @inline(never) private func giveBack(isClosing: Bool) -> Bool {
+  @inline(never) private func giveBack() -> Bool {
     record.pointee.phase.store(.reading, ordering: .relaxed)
-    if isClosing { record.pointee.database.takeUnretainedValue().closeFileIfUnpinned() }
     // As in `ReaderPool.close`.
     let retained = record.pointee.lists.retain()
     defer { retained.release() }

@@ -26,7 +26,7 @@ import CNeedletail
 import NeedletailThreads
 import Synchronization
 
-/// Unchecked Sendable: the slots are atomics, the rest is immutable.
+/// Unchecked Sendable: the slots are atomics, and the rest does not change while there are readers.
 final class ReaderTable: @unchecked Sendable {
   /// The value of a slot without a pin. No transaction has this number.
   static var idle: UInt64 { 0 }
@@ -38,6 +38,8 @@ final class ReaderTable: @unchecked Sendable {
   let usesMembarrier: Bool
   let participant: Participant?
   let follower: Follower?
+  /// For the reader that ends the last pin after a `close`. Nil once the database has been freed.
+  unowned(unsafe) var database: Database?
   private let slots = Guarded(Slots())
   let published: UnsafeMutablePointer<Atomic<UInt>>
   /// 1 when the database is closing. It shares the cache line of `published`, which every reader loads anyway.
@@ -242,15 +244,18 @@ package struct ReaderHandle {
       verified: verified, hints: hints)
   }
 
-  /// The view's pages may be reused from here on.
-  package func unpin() { slot.pointee.store(ReaderTable.idle, ordering: .releasing) }
-
-  /// Unpins, and returns whether the database is closing. If it is, the caller must call
-  /// `Database.closeFileIfUnpinned`.
-  package func unpinAndCheckClosing() -> Bool {
-    unpin()
+  /// Ends the pin, after which the view's pages may be reused. The last pin of a closed database closes the file
+  /// (`Database+Close.swift`). Returns whether the database is closed.
+  @discardableResult package func unpin() -> Bool {
+    slot.pointee.store(ReaderTable.idle, ordering: .releasing)
     orderAfterSlot()
-    return (published + 1).pointee.load(ordering: .relaxed) != 0
+    if _fastPath((published + 1).pointee.load(ordering: .relaxed) == 0) { return false }
+    Self.closeFileIfUnpinned(table)
+    return true
+  }
+
+  @inline(never) private static func closeFileIfUnpinned(_ table: Unmanaged<ReaderTable>) {
+    table.takeUnretainedValue().database?.closeFileIfUnpinned()
   }
 
   /// The reader's half of the barrier.
@@ -263,8 +268,9 @@ package struct ReaderHandle {
     }
   }
 
-  /// Releases the slot. The handle must not be used again.
+  /// Ends the pin, if there is one, and releases the slot. The handle must not be used again.
   package func free() {
+    if slot.pointee.load(ordering: .relaxed) != ReaderTable.idle { unpin() }
     shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }
     table.release()

@@ -95,9 +95,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
     snapshot = place.pointee.handle.pin().snapshot
   }
 
-  deinit {
-    if place.pointee.handle.unpinAndCheckClosing() { place.pointee.database.closeFileIfUnpinned() }
-  }
+  deinit { place.pointee.handle.unpin() }
 
   /// The transaction number of the update that published this snapshot. It increases with every published update.
   public var transaction: UInt64 { place.pointee.handle.view(of: snapshot).transaction }

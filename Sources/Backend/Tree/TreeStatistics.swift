@@ -39,11 +39,10 @@ extension Database {
   /// Trees beyond the first 48 share pages. A shared page counts towards the tree that owns its first entry, and pages
   /// that hold tree names count towards the first of these trees. Throws `corrupt`, `readersFull`, `closed` or `inUse`.
   public func treeStatistics() throws(DatabaseError) -> [TreeStatistics] {
-    let reader = try makeReader()
-    defer { reader.free() }
-    let view = reader.pin()
-    defer { reader.unpin() }
-    try view.checkOpen()
+    try withPin(Self.treeStatistics(of:))
+  }
+
+  private static func treeStatistics(of view: SnapshotView) throws(DatabaseError) -> [TreeStatistics] {
     var all: [TreeStatistics] = []
     for (i, name) in view.treeNames.prefix(namedTreesMax).enumerated() where !name.isEmpty {
       let tree = view.tree(TreeID(UInt8(i)))

@@ -94,10 +94,7 @@ final class Pinned {
     try view.checkOpen()
   }
 
-  deinit {
-    if reader.unpinAndCheckClosing() { database.closeFileIfUnpinned() }
-    reader.free()
-  }
+  deinit { reader.free() }
 
   /// Nil unless all values belong to one generation.
   var generation: UInt8? {
