@@ -72,8 +72,8 @@ private func getGroup(
         return NT_EXISTS
       }
       try transaction.withStable(key) { (key) throws(DatabaseError) in
-        try transaction.withStable(value) { (value) throws(DatabaseError) in
-          let place = if let known { known } else { try write.createTree(TreeRegistry.defaultName) }
+        try transaction.withStable(value, movableMax: write.leafValueMax) { (value) throws(DatabaseError) in
+          let place = if let known { known } else { try write.createTree(TreeRegistry.defaultName, spills: false) }
           if flags.hasAny(NT_APPEND) {
             try write.append(key, value, in: place)
           } else {

@@ -183,15 +183,15 @@ extension CursorPointer {
     } else {
       pointee.key = try pointee.entries.key
     }
-    if copiesKey { copyKey() }
+    if copiesKey { try copyKey() }
     pointee.position = .atKey
   }
 
-  private func copyKey() {
+  private func copyKey() throws(DatabaseError) {
     let key = pointee.key
     if key.count > pointee.keyCopy.count {
-      pointee.keyCopy.deallocate()
-      pointee.keyCopy = .allocate(byteCount: Swift.max(64, key.count), alignment: 8)
+      let count = Swift.max(64, key.count)
+      exchange(&pointee.keyCopy, with: .init(start: try Allocation.heap(count), count: count)).deallocate()
     }
     pointee.keyCopy.copyMemory(from: key)
     pointee.key = UnsafeRawBufferPointer(rebasing: pointee.keyCopy[..<key.count])

@@ -155,12 +155,13 @@ extension TransactionPointer {
   }
 
   /// Calls `body` with `bytes`, or with a copy if `hasLent` is set. The C caller's bytes may then lie in the page that
-  /// the edit changes.
+  /// the edit changes. More than `movableMax` bytes cannot.
   @inline(__always) func withStable<R>(
-    _ bytes: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
+    _ bytes: UnsafeRawBufferPointer, movableMax: @autoclosure () -> Int = .max,
+    _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
   ) throws(DatabaseError) -> R {
-    guard pointee.hasLent else { return try body(bytes) }
-    return try withUnsafeTemporaryAllocation(byteCount: bytes.count, alignment: 8) { (copy) throws(DatabaseError) in
+    guard pointee.hasLent, bytes.count <= movableMax() else { return try body(bytes) }
+    return try Allocation.withTemporary(bytes.count) { (copy) throws(DatabaseError) in
       copy.copyMemory(from: bytes)
       return try body(UnsafeRawBufferPointer(copy))
     }

@@ -225,7 +225,7 @@ struct FastPathTests {
     let source = PageSource(
       base: try #require(memory.bytes.baseAddress), shift: 9, pageSize: 512, limit: last + 1, verified: nil,
       scratch: nil)
-    let hints = try #require(RecordHints())
+    let hints = try #require(RecordHints(fileSize: 1 << 16))
     defer { hints.free() }
     var random = SeededGenerator(seed)
     var answers = 0

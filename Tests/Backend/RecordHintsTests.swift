@@ -70,7 +70,7 @@ struct RecordHintsTests {
   }
 
   @Test func aTreesLookupHintTableIsAllocatedOrEnlargedOnlyAfterManyGets() throws {
-    let hints = try #require(RecordHints())
+    let hints = try #require(RecordHints(fileSize: 1 << 30))
     defer { hints.free() }
     #expect(hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000).count == 0)
     let first = hints.buckets(of: TreeID(0), entries: 1_000_000, gets: 10_000)
@@ -83,7 +83,7 @@ struct RecordHintsTests {
   }
 
   @Test func theKeyLocationCachesOfAllTreesTogetherFitIn32MiB() throws {
-    let hints = try #require(RecordHints())
+    let hints = try #require(RecordHints(fileSize: 1 << 30))
     defer { hints.free() }
     #expect(RecordHints.byteCount < 32 << 20)
     for tree in 0..<treesMax {

@@ -147,13 +147,13 @@ static void large_transaction_spills(void) {
   nt_db *db = open_db("db");
   nt_txn *txn = begin(db, NT_WRITE);
   nt_bytes value = bytes(first, sizeof first);
-  long before = anonymous_kib();
+  long before = status_kib("RssAnon");
   for (uint32_t i = 0; i < 6000; i++) {
     OK(nt_put(txn, NULL, bytes(&i, 4), value, 0));
     OK(nt_get(txn, NULL, bytes(&i, 4), &value));
   }
   CHECK(same(value, bytes(first, sizeof first)));
-  CHECK(anonymous_kib() - before < 200 << 10);
+  CHECK(status_kib("RssAnon") - before < 200 << 10);
   nt_abort(txn);
   txn = begin(db, 0);
   uint64_t count;

@@ -77,11 +77,14 @@ static inline void store(nt_db *db, const char *key, const char *value) {
   OK(nt_commit(txn));
 }
 
-static inline long anonymous_kib(void) {
+/* A size in /proc/self/status. */
+static inline long status_kib(const char *name) {
   FILE *status = fopen("/proc/self/status", "r");
   char line[256];
   long kib = -1;
-  while (fgets(line, sizeof line, status)) sscanf(line, "RssAnon: %ld", &kib);
+  while (fgets(line, sizeof line, status)) {
+    if (strncmp(line, name, strlen(name)) == 0) kib = atol(strchr(line, ':') + 1);
+  }
   fclose(status);
   CHECK(kib > 0);
   return kib;

@@ -127,4 +127,33 @@ static void steps_inside_a_leaf_need_a_live_transaction(void) {
   nt_cursor_close(cursor);
 }
 
-const test handle_tests[] = {TEST(many_trees_stay_apart_in_every_snapshot), TEST(steps_inside_a_leaf_need_a_live_transaction), {0}};
+/* A put makes no extra copy of a long value. It must store the value before it frees, moves or spills the original. */
+static void a_returned_value_may_be_put_under_any_key(void) {
+  static char original[2 << 20], key[3000];
+  for (size_t i = 0; i < sizeof original; i++) original[i] = (char)(i % 251);
+  nt_db *db = open_db("db");
+  for (size_t size = 100; size < sizeof original; size = size * 3 / 2) {
+    nt_txn *txn = begin(db, NT_WRITE);
+    nt_tree *tree = create_tree(txn, "t");
+    nt_bytes value;
+    OK(nt_put(txn, tree, text("key"), bytes(original, size), 0));
+    /* The next edit spills, and the first put creates the default tree. */
+    OK(nt_txn_set_memory(txn, 1));
+    OK(nt_get(txn, tree, text("key"), &value));
+    OK(nt_put(txn, NULL, text("key"), value, 0));
+    nt_bytes last = text("key");
+    /* Each long key falls between the last two, which uses up their labels. Every other put replaces its own value. */
+    for (int i = 0; i < (size < 10000 ? 100 : 4); i++) {
+      OK(nt_get(txn, NULL, last, &value));
+      CHECK(same(value, bytes(original, size)));
+      if (i % 2) key[sizeof key - 1] = (char)(i == 1 ? 0 : 101 - i), last = bytes(key, sizeof key);
+      OK(nt_put(txn, NULL, last, value, 0));
+    }
+    nt_abort(txn);
+  }
+  OK(nt_close(db));
+}
+
+const test handle_tests[] = {
+    TEST(many_trees_stay_apart_in_every_snapshot), TEST(steps_inside_a_leaf_need_a_live_transaction),
+    TEST(a_returned_value_may_be_put_under_any_key), {0}};

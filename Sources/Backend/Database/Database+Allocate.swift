@@ -29,10 +29,11 @@ extension Database {
       let pages = try growth.grow(by: count)
       space.extend(to: pages)
     } catch {
-      // A lack of disk or address space leaves the file unchanged. After any other error its size is unknown.
+      // A lack of disk space, address space or memory leaves the file unchanged. After any other error its size is
+      // unknown.
       switch error {
       case .noSpace, .reservation: break
-      default: writer.fail(error)
+      default: if !error.isOutOfMemory { writer.fail(error) }
       }
       throw error
     }

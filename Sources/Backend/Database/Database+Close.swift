@@ -100,7 +100,6 @@ extension Database {
     readers.participant?.detach()
     closeStores()
     writer.snapshots.free()
-    verified?.free()
-    hints?.free()
+    tables.free()
   }
 }

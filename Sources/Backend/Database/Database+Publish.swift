@@ -49,6 +49,7 @@ extension Database {
   /// Allocates file pages for the batch's dirty pages, or for the part that it spills. Afterwards `sealed` has the
   /// numbers of the tree pages and all runs to write.
   func sealPages(spilling part: Int? = nil) throws(DatabaseError) {
+    try batch.checkRoomToWrite()
     let scratch = batch.scratch
     let grows = scratch.pages + space.heldPages > batch.replaced.pageCount
     try allocatePages(part ?? scratch.liveCount, leaving: grows ? spare : 0)

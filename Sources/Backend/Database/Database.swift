@@ -27,9 +27,8 @@ public final class Database: @unchecked Sendable {
   let turns: WriterTurns?
   let storeID: UInt64
   package let sizes = DatabaseSizes()
-  /// Nil if `DatabaseOptions.verifiesReads` is off.
-  let verified: VerifiedPages?
-  let hints: RecordHints?
+  let tables: ReadTables
+  var verified: VerifiedPages? { tables.verified }
   package let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
@@ -101,13 +100,13 @@ public final class Database: @unchecked Sendable {
     geometry = opened.geometry
     storeID = opened.meta.storeID
     checkpointer = Checkpointer(store: store, geometry: opened.geometry, regionBytes: options.regionBytes)
-    growth = FileGrowth(store: store, geometry: opened.geometry, slack: options.slack)
     let follows = participant != nil && (options.readOnly || options.takesTurns)
     let bytesMax = options.readOnly ? store.size : store.capacity
     let pagesMax = follows ? Follower.pagesMax(geometry) : min(bytesMax >> geometry.shift, UInt64(dirtyBit))
-    verified = options.verifiesReads ? try VerifiedPages(pages: pagesMax, newest: opened.meta.transaction) : nil
-    hints =
-      options.usesRecordHints && (options.reservesAhead || RecordHints.suit(fileSize: store.size)) ? RecordHints() : nil
+    let tables = try ReadTables(
+      geometry, fileSize: store.size, pagesMax: pagesMax, newest: opened.meta.transaction, options)
+    self.tables = tables
+    growth = FileGrowth(store: store, geometry: opened.geometry, tables: tables, slack: options.slack)
     var snapshots = SnapshotPool()
     let first = snapshots.take()
     let names = TreeNames(opened.meta.trees.map { $0.name })
@@ -117,7 +116,7 @@ public final class Database: @unchecked Sendable {
     if follows, let participant, let file = store as? FilePageStore {
       // The writer and the readers remap the file under different locks, so each has its own mapping.
       let mapped = options.takesTurns ? try file.readOnlyMapping(path: path, options) : file
-      follower = Follower(participant, store: mapped, path: path, geometry: geometry, verified: verified)
+      follower = Follower(participant, store: mapped, path: path, geometry: geometry, tables: tables)
       if options.takesTurns { turns = WriterTurns(participant, file) }
     }
     self.turns = turns
@@ -129,7 +128,7 @@ public final class Database: @unchecked Sendable {
       published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
-    batch = WriteBatch(geometry: geometry, base: store.base, verified: verified, options: options)
+    batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, options: options)
     batch.attach(to: self)
     readers.database = self
     turns?.background.attach(self)
@@ -199,7 +198,7 @@ public final class Database: @unchecked Sendable {
     guard let (index, slot) = readers.take() else {
       throw readers.follower?.claimFailure ?? .readersFull(maximum: readers.capacity)
     }
-    return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, verified: verified, hints: hints)
+    return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, tables: tables)
   }
 
   /// Runs `body` on a pinned snapshot, using a temporary reader slot.

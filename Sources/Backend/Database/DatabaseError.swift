@@ -25,6 +25,9 @@ public enum CorruptionReason: String, Sendable, Equatable {
 public enum DatabaseError: Error, Sendable, Equatable {
   /// A system call failed. `offset` is the position in the file, if the call has one.
   ///
+  /// The error is `ENOMEM` if the memory for a key, a value or an update's pages cannot be allocated. The database stays
+  /// writable.
+  ///
   /// A shared database also throws this with `ESTALE` if another file has replaced it, with `EAGAIN` if another process
   /// does not finish opening or closing it, and with `ENOTSUP` on a network file system.
   case io(operation: String, errno: Int32, offset: UInt64)
@@ -78,6 +81,17 @@ extension DatabaseError: CustomStringConvertible {
     .io(operation: sharingPrefix + path, errno: errno, offset: 0)
   }
 
+  private static var allocationPrefix: String { "cannot allocate " }
+
+  static func outOfMemory(_ bytes: Int, limit: String) -> DatabaseError {
+    .io(operation: "\(allocationPrefix)\(bytes) bytes within \(limit)", errno: ENOMEM, offset: 0)
+  }
+
+  /// Whether `Allocation` threw this. Unlike other `io` errors, it leaves the file in a known state.
+  var isOutOfMemory: Bool {
+    if case .io(let operation, ENOMEM, _) = self { operation.hasPrefix(Self.allocationPrefix) } else { false }
+  }
+
   package static let replaced = sharing("the database", ESTALE)
   static let turnTimedOut = sharing("the database", ETIMEDOUT)
 
@@ -92,6 +106,8 @@ extension DatabaseError: CustomStringConvertible {
       "\(operation): another process has been opening or closing it for 5 seconds, and may be stopped; try again"
     case .io(let operation, ENOTSUP, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): it is on a network or FUSE file system; move it to a local one, or open it unshared"
+    case .io(let operation, _, _) where isOutOfMemory:
+      "\(operation): raise that limit, or use smaller values and transactions"
     case .io(let operation, let errno, 0): "\(operation) failed: \(systemMessage(errno)) (errno \(errno))"
     case .io(let operation, let errno, let offset):
       "\(operation) failed at byte \(offset): \(systemMessage(errno)) (errno \(errno))"

@@ -20,14 +20,15 @@ final class FileGrowth: @unchecked Sendable {
   let shrinkLock = Lock()
   private let store: any PageStore
   private let geometry: PageGeometry
+  private let tables: ReadTables
   private let slack: Double
   private let hasFailed = Atomic(false)
   /// The checkpoint number at which the disk last had no space for slack.
   private var slackRejectedAt: UInt64?
   private var isShrinking = false
 
-  init(store: any PageStore, geometry: PageGeometry, slack: Double) {
-    (self.store, self.geometry, self.slack) = (store, geometry, slack)
+  init(store: any PageStore, geometry: PageGeometry, tables: ReadTables, slack: Double) {
+    (self.store, self.geometry, self.tables, self.slack) = (store, geometry, tables, slack)
   }
 
   /// Whether the last attempt to grow the file failed.
@@ -46,10 +47,10 @@ final class FileGrowth: @unchecked Sendable {
     let unit = min(step, max(store.initialSize, 1 << (UInt64.bitWidth - (needed - 1).leadingZeroBitCount)))
     let newSize = (needed + unit - 1) / unit * unit
     assert(newSize > size + wanted)
+    let fits = newSize <= store.capacity && newSize >> geometry.shift <= UInt64(dirtyBit)
+    if fits { try tables.cover(fileSize: newSize) }
     hasFailed.store(true, ordering: .relaxed)
-    guard newSize <= store.capacity, newSize >> geometry.shift <= UInt64(dirtyBit) else {
-      throw .noSpace(bytes: wanted)
-    }
+    guard fits else { throw .noSpace(bytes: wanted) }
     try store.grow(to: newSize)
     hasFailed.store(false, ordering: .relaxed)
     return Int(newSize >> geometry.shift)

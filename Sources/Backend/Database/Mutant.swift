@@ -100,6 +100,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case unsharedFormatProvesClose
   case olderMarkTrusted
   case markKeptAfterExit
+  case grownFileNotCovered
+  case lackOfPagesIgnored
 }
 
 #if Mutants

@@ -4,7 +4,7 @@ import NeedletailThreads
 
 /// Holds the writer's role from `Database.beginWrite` until `commit` or `abort`. One thread at a time may use it, and the
 /// caller keeps the database alive. An edit invalidates the results of earlier reads, and its arguments must not point
-/// into them.
+/// into them. The exception is a value above `leafValueMax`.
 package struct OpenWrite {
   private unowned(unsafe) let database: Database
   private let openBatch: Unmanaged<WriteBatch>
@@ -26,6 +26,9 @@ package struct OpenWrite {
   }
 
   package var transaction: UInt64 { batch.transaction }
+
+  /// A longer value cannot lie in a leaf, and a put copies it before it moves or frees any overflow run.
+  package var leafValueMax: Int { openBatch._withUnsafeGuaranteedRef { $0.geometry.entryMax } }
 
   /// Changes whenever a `TreePlace` that was found earlier may have become wrong.
   package var treeSlotGeneration: UInt64 { batch.catalog.generation }
@@ -80,8 +83,9 @@ package struct OpenWrite {
     return try withBatch(body)
   }
 
-  package func createTree(_ name: String) throws(DatabaseError) -> TreePlace {
-    try edit { (batch) throws(DatabaseError) in try batch.findOrCreateTree(name) }
+  /// `spills`: false if a put follows, which spills in its place. Overflow values that were read earlier then stay valid.
+  package func createTree(_ name: String, spills: Bool = true) throws(DatabaseError) -> TreePlace {
+    try edit { (batch) throws(DatabaseError) in spills ? try batch.findOrCreateTree(name) : try batch.openPlace(name) }
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {

@@ -197,10 +197,9 @@ package struct ReaderHandle {
 
   init(
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
-    verified: VerifiedPages?, hints: RecordHints?
+    tables: ReadTables
   ) {
-    self.verified = verified
-    self.hints = hints
+    (verified, hints) = (tables.verified, tables.hints)
     self.slot = slot
     published = table.published
     shift = geometry.shift
@@ -270,7 +269,7 @@ package struct ReaderHandle {
 
   /// Ends the pin, if there is one, and releases the slot. The handle must not be used again.
   package func free() {
-    if slot.pointee.load(ordering: .relaxed) != ReaderTable.idle { unpin() }
+    unpin()
     shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }
     table.release()

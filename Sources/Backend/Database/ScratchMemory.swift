@@ -24,12 +24,14 @@ struct ScratchMemory {
     table.deallocate()
   }
 
-  @inline(never) mutating func grow() {
-    let isHuge = count * pageSize >= Self.hugeBytes
-    let slab = isHuge ? mapSlab() : .allocate(byteCount: Self.smallBytes, alignment: 4096)
+  var nextSlabBytes: Int { count * pageSize >= Self.hugeBytes ? Self.hugeBytes : Self.smallBytes }
+
+  mutating func grow() throws(DatabaseError) {
+    let isHuge = nextSlabBytes == Self.hugeBytes
+    let slab = isHuge ? try mapSlab() : try Allocation.heap(Self.smallBytes, alignment: 4096)
     // The unused part of a page reaches the file, and must not contain what the application has freed.
     if !isHuge { memset(slab, 0, Self.smallBytes) }
-    let pages = (isHuge ? Self.hugeBytes : Self.smallBytes) / pageSize
+    let pages = nextSlabBytes / pageSize
     if count + pages > tableCapacity {
       tableCapacity = 2 * (count + pages)
       let old = exchange(&table, with: .allocate(capacity: tableCapacity))
@@ -48,10 +50,9 @@ struct ScratchMemory {
     if isHuge { munmap(table[count], Self.hugeBytes) } else { table[count].deallocate() }
   }
 
-  private func mapSlab() -> UnsafeMutableRawPointer {
+  private func mapSlab() throws(DatabaseError) -> UnsafeMutableRawPointer {
     let size = Self.hugeBytes
-    guard let wide = mmap(nil, 2 * size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), wide != MAP_FAILED
-    else { fatalError("out of memory for the pages of an update") }
+    let wide = try Allocation.map(2 * size)
     // Take the higher aligned part, so that the kernel can merge it with the previous slab's mapping.
     let slab = wide + (size - Int(bitPattern: wide) & (size - 1))
     munmap(wide, slab - wide)

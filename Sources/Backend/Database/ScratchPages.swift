@@ -55,14 +55,24 @@ final class ScratchPages {
     memory.free()
   }
 
-  /// Returns a page with undefined contents.
+  /// Whether that many calls of `allocate` need no more memory.
+  @inline(__always) func hasRoom(for count: Int) -> Bool { count <= memory.count &- used &+ unused.count }
+
+  /// Adds a slab, unless that would leave the process less than `headroom` bytes.
+  func grow(leaving headroom: Int) throws(DatabaseError) {
+    // Short programs need only the first slab, and should not pay for the check.
+    if memory.count > 0 { try Allocation.checkRoom(memory.nextSlabBytes + headroom) }
+    try memory.grow()
+  }
+
+  /// Returns a page with undefined contents. Requires `hasRoom`.
   func allocate() -> PageID {
     liveCount += 1
     if let index = unused.popLast() {
       inUse[index] = true
       return PageID(index) | dirtyBit
     }
-    if used == memory.count { memory.grow() }
+    precondition(used < memory.count)
     if used < inUse.count { inUse[used] = true } else { inUse.append(true) }
     used += 1
     return PageID(used - 1) | dirtyBit

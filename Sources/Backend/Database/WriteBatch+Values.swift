@@ -4,37 +4,42 @@ import CNeedletail
 import Glibc
 
 extension WriteBatch {
-  /// Returns `value` as a leaf stores it: inline, or as a reference to an overflow run that this allocates and fills.
-  @inline(__always) func store(
-    _ value: UnsafeRawBufferPointer, keyLength: Int, tree: TreeID, reference: UnsafeMutableRawPointer
-  ) throws(DatabaseError) -> StoredValue {
-    if leafEntryOverhead + keyLength + value.count <= geometry.entryMax {
-      return StoredValue(bytes: value, isOverflow: false)
-    }
-    return try storeInRun(value, tree: tree, reference: reference)
+  /// Whether a leaf holds such a value itself.
+  @inline(__always) func isInline(keyLength: Int, valueLength: Int) -> Bool {
+    leafEntryOverhead + keyLength + valueLength <= geometry.entryMax
   }
 
-  private func storeInRun(
-    _ value: UnsafeRawBufferPointer, tree: TreeID, reference: UnsafeMutableRawPointer
+  /// Allocates an overflow run, whose value `fill` writes. Returns the reference to it, which it stores at `reference`.
+  @inline(__always) func storeInRun(
+    length: Int, tree: TreeID, reference: UnsafeMutableRawPointer, fill: (UnsafeMutableRawPointer) -> Void
   ) throws(DatabaseError) -> StoredValue {
-    let pages = Int(OverflowReference.pages(length: UInt64(value.count), pageSize: geometry.pageSize))
-    guard value.count <= valueMax else { throw .valueLength(value.count, maximum: valueMax) }
-    let first = try allocator.allocateRun(pages)
-    // With a larger alignment, glibc could not reuse a freed run for one of the same size.
-    let memory = UnsafeMutableRawPointer.allocate(byteCount: pages * geometry.pageSize, alignment: 16)
+    let (first, value) = try newRun(length: length, tree: tree)
+    fill(value)
+    OverflowReference(first: first, crc: nt_crc32c(0, value, length), length: UInt64(length)).store(reference)
+    return StoredValue(bytes: UnsafeRawBufferPointer(start: reference, count: overflowReferenceSize), isOverflow: true)
+  }
+
+  private func newRun(length: Int, tree: TreeID) throws(DatabaseError) -> (
+    first: PageID, value: UnsafeMutableRawPointer
+  ) {
+    guard length <= valueMax else { throw .valueLength(length, maximum: valueMax) }
+    let pages = Int(OverflowReference.pages(length: UInt64(length), pageSize: geometry.pageSize))
+    // Memory first, so that the file does not grow for a value that fails.
+    let memory = try allocateValue(pages: pages)
+    let first: PageID
+    do { first = try allocator.allocateRun(pages) } catch {
+      memory.deallocate()
+      throw error
+    }
     memset(memory + (pages - 1) * geometry.pageSize, 0, geometry.pageSize)
     let header = MutablePageHeader(memory)
     header.format(id: first, transaction: transaction, level: 0, tree: tree.raw, pageSize: geometry.pageSize)
     memory.storeBytes(of: PageType.overflow.rawValue, toByteOffset: 16, as: UInt8.self)
     header.setUpper(pages)
-    if let source = value.baseAddress { memcpy(memory + headerSize, source, value.count) }
     // This checksum covers only the header. The value's checksum is stored in the leaf.
     memory.setU32(0, PageHeader(UnsafeRawPointer(memory)).overflowChecksum)
-    scratch.addOverflow(first, .init(memory: memory, pages: pages, valueLength: value.count))
-    let crc = value.baseAddress.map { nt_crc32c(0, $0, value.count) } ?? 0
-    OverflowReference(first: first, crc: crc, length: UInt64(value.count)).store(reference)
-    return StoredValue(
-      bytes: UnsafeRawBufferPointer(start: reference, count: overflowReferenceSize), isOverflow: true)
+    scratch.addOverflow(first, .init(memory: memory, pages: pages, valueLength: length))
+    return (first, memory + headerSize)
   }
 
   /// Frees the entry's overflow run, if it has one.
@@ -68,7 +73,7 @@ extension WriteBatch {
   /// Starts reading a long run's first page alone. A page fault would read megabytes, which pays only among short runs.
   func requestHeader(of run: OverflowReference) { if run.length >= 64 << 10 { source.startFirstRead(of: run.first) } }
 
-  /// Frees what `store` allocated for an edit that failed.
+  /// Frees what `storeInRun` allocated for an edit that failed.
   func undo(_ value: StoredValue) {
     guard value.isOverflow, let reference = value.bytes.baseAddress else { return }
     _ = releaseScratch(OverflowReference(reference))

@@ -4,7 +4,8 @@
 import Synchronization
 
 /// The edits of one `Database.write` call. One thread uses it, and only inside that call: afterwards its methods throw
-/// `batchClosed`. Each method either completes its edit, or throws and leaves the batch's contents unchanged.
+/// `batchClosed`. Each method either completes its edit, or throws. It then leaves the batch's contents unchanged, or
+/// sets `failure`.
 ///
 /// No access to a field of this class or of `ScratchPages` calls code that uses the same field. The run-time
 /// exclusivity checks, which took a tenth of a bulk load, are therefore disabled.
@@ -220,6 +221,7 @@ package final class WriteBatch {
 
   // MARK: Pages
 
+  /// Requires `reservePages`.
   func newPage(tree: TreeID, level: Int) -> (id: PageID, page: UnsafeMutableRawPointer) {
     let id = scratch.allocate()
     let page = scratch[id]

@@ -41,7 +41,7 @@ package struct TreePlace: Sendable, Equatable {
   _ packedID: UInt32, _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
 ) throws(DatabaseError) -> R {
   // The buffer needs no padding: the engine reads keys in words, but never beyond their end.
-  try withUnsafeTemporaryAllocation(byteCount: 4 + key.count, alignment: 8) { (buffer) throws(DatabaseError) in
+  try Allocation.withTemporary(4 + key.count) { (buffer) throws(DatabaseError) in
     buffer.storeBytes(of: packedID.bigEndian, as: UInt32.self)
     if let from = key.baseAddress, let to = buffer.baseAddress { copyShort(from, to: to + 4, key.count) }
     return try body(UnsafeRawBufferPointer(buffer))

@@ -36,10 +36,10 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 
   /// Returns a copy of the current value, or nil if the cursor is not on an entry.
   public func value() throws(DatabaseError) -> [UInt8]? {
-    if arrival == batch.edits { return try [UInt8](cursor.value) }
+    if arrival == batch.edits { return try Allocation.array(of: cursor.value) }
     let home = try batch.place(of: tree)
     return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
-      try batch.get(home.id, key).map { [UInt8]($0) }
+      try batch.get(home.id, key).map(Allocation.array)
     }
   }
 
@@ -134,6 +134,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
       return false
     }
     let key = try cursor.key
+    if key.count > place.capacity { try Allocation.checkRoom(forArrayOf: 2 * key.count) }
     place.removeAll(keepingCapacity: true)
     place.append(contentsOf: key)
     arrival = batch.edits

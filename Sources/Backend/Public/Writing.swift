@@ -13,6 +13,9 @@ public enum Durability: Sendable {
 ///
 /// A large update writes its changes to free pages of the file between edits, which bounds its memory. If that write
 /// fails, the edit throws `noSpace` or `io`, and the update is rolled back even if the closure catches the error.
+///
+/// A call that lacks memory throws `io` with `ENOMEM`. If a key or a value did not fit, the update can continue. If its
+/// pages did not fit, it is rolled back in the same way.
 public struct Update: ~Copyable, ~Escapable {
   let batch: WriteBatch
 
@@ -82,7 +85,9 @@ public struct Update: ~Copyable, ~Escapable {
   /// Returns a copy of the value of `key`, including this update's changes, or nil. O(log n). Throws `corrupt`.
   public func get(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> [UInt8]? {
     let place = try batch.place(of: tree)
-    return try place.withKey(key) { (key) throws(DatabaseError) in try batch.get(place.id, key).map { [UInt8]($0) } }
+    return try place.withKey(key) { (key) throws(DatabaseError) in
+      try batch.get(place.id, key).map(Allocation.array)
+    }
   }
 
   /// Returns whether the tree has `key`, including this update's changes, without reading or verifying its value.
@@ -110,7 +115,7 @@ public struct Update: ~Copyable, ~Escapable {
         (values) throws(DatabaseError) in
         guard let values = values.baseAddress else { return }
         try view.get(keys, into: values)
-        for i in 0..<keys.count { copies.append(values[i].map { [UInt8]($0) }) }
+        for i in 0..<keys.count { copies.append(try values[i].map(Allocation.array)) }
       }
     }
     return copies

@@ -138,6 +138,7 @@ extension Database {
     participant.checkPath()
     if participant.isReplaced { throw .replaced }
     try turns.store.followOtherWriter()
+    try tables.cover(fileSize: store.size)
     let opened = try Self.recover(store, path: path, beside: memory)
     let exporter = writer.exporter.take() ?? Exporter(participant, follower: readers.follower)
     load(opened)

@@ -10,7 +10,7 @@ final class Follower: @unchecked Sendable {
   private let store: FilePageStore
   private let path: String
   private let geometry: PageGeometry
-  private let verified: VerifiedPages?
+  private let tables: ReadTables
   private let growth = Guarded(())
   private let blocks = Guarded<Set<Int>>([])
   private let lastClaimFailure = Guarded<DatabaseError?>(nil)
@@ -29,11 +29,8 @@ final class Follower: @unchecked Sendable {
     min((FileMapping.addressSpaceLimit ?? .max) >> geometry.shift, UInt64(dirtyBit))
   }
 
-  init(_ participant: Participant, store: FilePageStore, path: String, geometry: PageGeometry, verified: VerifiedPages?)
-  {
-    (self.participant, self.store, self.path, self.geometry, self.verified) = (
-      participant, store, path, geometry, verified
-    )
+  init(_ participant: Participant, store: FilePageStore, path: String, geometry: PageGeometry, tables: ReadTables) {
+    (self.participant, self.store, self.path, self.geometry, self.tables) = (participant, store, path, geometry, tables)
   }
 
   /// If overlayfs may yet copy the file up, records the transaction that the mapping shows. Called under the attach
@@ -60,7 +57,7 @@ final class Follower: @unchecked Sendable {
     // Clamp the limit to the file's size, because the writer may truncate pages that the pinned snapshot does not use.
     snapshot.pointee.limit = min(snapshot.pointee.limit, pages.load(ordering: .acquiring))
     snapshot.pointee.base = UnsafeRawPointer(bitPattern: base.load(ordering: .relaxed))
-    verified?.raiseNewest(to: snapshot.pointee.transaction.load(ordering: .relaxed))
+    tables.verified?.raiseNewest(to: snapshot.pointee.transaction.load(ordering: .relaxed))
     if version > self.version { newestVersion.max(version, ordering: .relaxed) }
     if _slowPath(participant.memory[.releasesFlock].relaxed != 0), holdsFlock.exchange(false, ordering: .relaxed) {
       participant.databaseLock.releaseFlock()
@@ -76,12 +73,13 @@ final class Follower: @unchecked Sendable {
       do throws(DatabaseError) {
         if remaps { try store.followCopyUp(path: path) }
         try store.followGrowth()
+        try tables.cover(fileSize: store.size)
       } catch {
         return error
       }
       base.store(UInt(bitPattern: store.base), ordering: .relaxed)
-      pages.store(
-        PageID(min(store.size >> geometry.shift, verified?.capacity ?? .max, UInt64(dirtyBit))), ordering: .releasing)
+      let pagesMax = tables.verified?.capacity ?? .max
+      pages.store(PageID(min(store.size >> geometry.shift, pagesMax, UInt64(dirtyBit))), ordering: .releasing)
       if remaps { mappedTransaction.store(0, ordering: .releasing) }
       return nil
     }

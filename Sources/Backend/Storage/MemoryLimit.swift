@@ -28,10 +28,15 @@ package enum MemoryLimit {
   }
 
   /// The limit for heap memory, which `ulimit -d` also bounds.
-  package static var forAllocation: UInt64 {
+  package static var forAllocation: UInt64 { min(bytes, data ?? .max) }
+
+  /// `ulimit -d`, if it is set.
+  static var data: UInt64? {
     var limit = rlimit()
-    guard getrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit) == 0 else { return bytes }
-    return min(bytes, UInt64(limit.rlim_cur))
+    guard getrlimit(__rlimit_resource_t(RLIMIT_DATA.rawValue), &limit) == 0, limit.rlim_cur != UInt64.max else {
+      return nil
+    }
+    return UInt64(limit.rlim_cur)
   }
 
   /// A larger file does not stay in memory, so reads fetch only the pages that they need. Tests lower it.

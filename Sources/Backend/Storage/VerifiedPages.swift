@@ -13,22 +13,43 @@ struct VerifiedPages: @unchecked Sendable {
   private let byteCount: Int
   /// Stored before the first bit, so that the handle stays small and a small file touches one page.
   private var newestWord: UnsafeMutablePointer<Atomic<UInt64>> { words - Self.headerWords }
+  /// The number of bytes from `newestWord` on that are writable.
+  private var writableBytes: UnsafeMutablePointer<Atomic<UInt64>> { newestWord + 1 }
   /// Keeps the writes of `newest` away from the cache lines of the bits.
   private static var headerWords: Int { 16 }
   /// Clearing this much takes less time than a mapping and its first fault.
   private static var heapBytesMax: Int { 32 << 10 }
+  /// The bits of 512 MiB in pages of 4 KiB. Tests with small pages cross several steps.
+  private static var stepBytes: Int { 16 << 10 }
 
-  /// Reserves `pages` bits. Memory is committed as bits are set. `newest`: the transaction that the database was opened
-  /// at.
-  init(pages: UInt64, newest: UInt64) throws(DatabaseError) {
-    byteCount = Int(pages / 64) * 8 + 4096
-    let memory =
-      byteCount <= Self.heapBytesMax
-      ? calloc(1, byteCount)
-      : mmap(nil, byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0)
-    guard let memory, memory != MAP_FAILED else { throw .reservation(bytes: pages / 8, errno: errno) }
+  /// Reserves `pagesMax` bits, and covers `pages`. Memory is committed as bits are set. `newest`: the transaction that
+  /// the database was opened at.
+  init(pages: UInt64, of pagesMax: UInt64, newest: UInt64) throws(DatabaseError) {
+    byteCount = Int(pagesMax / 64) * 8 + 4096
+    let isSmall = byteCount <= Self.heapBytesMax
+    let writable = isSmall ? byteCount : Self.bytes(covering: pages, atMost: byteCount)
+    let memory = isSmall ? try Allocation.heap(byteCount) : try Allocation.reserve(byteCount)
     words = memory.bindMemory(to: Atomic<UInt64>.self, capacity: byteCount / 8) + Self.headerWords
+    do throws(DatabaseError) {
+      if isSmall { memset(memory, 0, byteCount) } else { try Allocation.makeWritable(memory, bytes: writable) }
+    } catch {
+      free()
+      throw error
+    }
     newestWord.pointee.store(newest, ordering: .relaxed)
+    writableBytes.pointee.store(UInt64(writable), ordering: .relaxed)
+  }
+
+  private static func bytes(covering pages: UInt64, atMost byteCount: Int) -> Int {
+    min(byteCount, ((Int(pages / 64) + headerWords) * 8 / stepBytes + 1) * stepBytes)
+  }
+
+  /// Allows `insert` and `remove` for that many pages. The bits beyond them can be read, and are clear.
+  func cover(pages: UInt64) throws(DatabaseError) {
+    let bytes = Self.bytes(covering: pages, atMost: byteCount)
+    guard bytes > writableBytes.pointee.load(ordering: .acquiring) else { return }
+    try Allocation.makeWritable(newestWord, bytes: bytes)
+    writableBytes.pointee.max(UInt64(bytes), ordering: .releasing)
   }
 
   /// An unverified page with a higher transaction is corrupt.
@@ -50,6 +71,7 @@ struct VerifiedPages: @unchecked Sendable {
   }
 
   func insert(_ id: PageID) {
+    assert((Int(id >> 6) + Self.headerWords) * 8 < writableBytes.pointee.load(ordering: .relaxed))
     words[Int(id >> 6)].bitwiseOr(1 << UInt64(id & 63), ordering: .relaxed)
   }
 

@@ -46,8 +46,9 @@ extension Cursor {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let rest = try tree.source.splitLong(try tree.source.value(of: leaf, position.index), leaf).rest
     let first = tree.source.keyMax
-    free(longBuffer)
-    let buffer = UnsafeMutableRawBufferPointer(start: malloc(first + rest.count), count: first + rest.count)
+    free(longBuffer.take())
+    let count = first + rest.count
+    let buffer = UnsafeMutableRawBufferPointer(start: try Allocation.heap(count), count: count)
     longBuffer = buffer.baseAddress
     buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: stored[..<first]))
     UnsafeMutableRawBufferPointer(rebasing: buffer[first...]).copyMemory(from: rest)

@@ -18,8 +18,12 @@ struct RecordHints: @unchecked Sendable {
     let requests = Atomic<UInt64>(0)
   }
 
-  /// Each tree's region, and then the bucket at which the next region begins.
+  /// Each tree's region, followed by `next` and `end`.
   private let regions: UnsafeMutablePointer<Region>
+  /// The bucket at which the next region begins.
+  private var next: UnsafeMutablePointer<Region> { regions + treesMax }
+  /// The bucket at which the table's writable part ends.
+  private var end: UnsafeMutablePointer<Region> { regions + treesMax + 1 }
   let table: UnsafeMutableRawPointer
 
   static var byteCount: Int { 30 << 20 }
@@ -34,17 +38,28 @@ struct RecordHints: @unchecked Sendable {
   static func suit(fileSize: UInt64) -> Bool { fileSize >= byteCount || FileMapping.addressSpaceLimit == nil }
 
   /// Memory is committed as regions are used. Nil if address space is short, which disables hints.
-  init?() {
-    guard
-      let memory = mmap(
-        nil, Self.byteCount, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
-      memory != MAP_FAILED
-    else { return nil }
+  init?(fileSize: UInt64) {
+    guard let memory = try? Allocation.reserve(Self.byteCount) else { return nil }
     // With small pages, most hints of a large table would cause a TLB miss. A get must make no system call, so advise now.
     madvise(memory + Self.smallPageBytes, Self.byteCount - Self.smallPageBytes, MADV_HUGEPAGE)
     table = memory
-    regions = .allocate(capacity: treesMax + 1)
-    for i in 0...treesMax { (regions + i).initialize(to: Region()) }
+    regions = .allocate(capacity: treesMax + 2)
+    for i in 0..<treesMax + 2 { (regions + i).initialize(to: Region()) }
+    cover(fileSize: fileSize)
+  }
+
+  /// Makes enough of the table writable for a file of that size, if memory allows. An entry takes at least 14 bytes in
+  /// the file and 8 in its region. The rest is for the regions that the trees have outgrown.
+  func cover(fileSize: UInt64) {
+    let (wanted, huge) = (2 * Int(min(fileSize, UInt64(Self.byteCount))), FileMapping.alignment)
+    let bytes = wanted <= Self.smallPageBytes ? Self.smallPageBytes : min(Self.byteCount, (wanted / huge + 2) * huge)
+    let buckets = UInt64(bytes / NT_BUCKET_BYTES)
+    // Hints are optional, so they never take the process's last memory.
+    guard buckets > end.pointee.extent.load(ordering: .relaxed),
+      MemoryLimit.data == nil || Allocation.hasRoom(2 * bytes),
+      (try? Allocation.makeWritable(table, bytes: bytes)) != nil
+    else { return }
+    end.pointee.extent.max(buckets, ordering: .releasing)
   }
 
   func free() {
@@ -64,27 +79,28 @@ struct RecordHints: @unchecked Sendable {
   /// Assigns a new region after one get for every 512 bytes of it, so that a short program does not pay for its memory.
   @inline(never) private func request(_ region: UnsafeMutablePointer<Region>, _ entries: UInt64, _ gets: Int) -> UInt64
   {
-    guard entries <= Self.bucketsMax * Self.load.useless else { return 0 }
-    let buckets = min(entries / Self.load.new + 1, Self.bucketsMax)
+    let bucketsMax = end.pointee.extent.load(ordering: .acquiring)
+    guard bucketsMax > 0, entries <= bucketsMax * Self.load.useless else { return 0 }
+    let buckets = min(entries / Self.load.new + 1, bucketsMax)
     let requests = region.pointee.requests.load(ordering: .relaxed) + UInt64(gets)
     let isDue = requests > 16 + buckets / UInt64(512 / NT_BUCKET_BYTES)
     region.pointee.requests.store(isDue ? 0 : requests, ordering: .relaxed)
     if isDue {
       let load = buckets < Self.bucketsMax ? Self.load.full : Self.load.useless
-      region.pointee.entriesMax.store(buckets * load, ordering: .relaxed)
-      region.pointee.extent.store(allocate(buckets) << 32 | buckets, ordering: .relaxed)
+      region.pointee.entriesMax.store(max(entries, buckets * load), ordering: .relaxed)
+      region.pointee.extent.store(allocate(buckets, of: bucketsMax) << 32 | buckets, ordering: .relaxed)
     }
     return region.pointee.extent.load(ordering: .relaxed)
   }
 
   /// Returns the first of the buckets. At the table's end, or in a race, regions overlap and share their buckets.
-  private func allocate(_ buckets: UInt64) -> UInt64 {
-    var next = regions[treesMax].extent.load(ordering: .relaxed)
-    if Int(next + buckets) * NT_BUCKET_BYTES > Self.smallPageBytes {
-      next = max(next, UInt64(FileMapping.alignment / NT_BUCKET_BYTES))
+  private func allocate(_ buckets: UInt64, of bucketsMax: UInt64) -> UInt64 {
+    var first = next.pointee.extent.load(ordering: .relaxed)
+    if Int(first + buckets) * NT_BUCKET_BYTES > Self.smallPageBytes {
+      first = max(first, UInt64(FileMapping.alignment / NT_BUCKET_BYTES))
     }
-    let first = next + buckets <= Self.bucketsMax ? next : 0
-    regions[treesMax].extent.store(first + buckets, ordering: .relaxed)
+    if first + buckets > bucketsMax { first = 0 }
+    next.pointee.extent.store(first + buckets, ordering: .relaxed)
     return first
   }
 }

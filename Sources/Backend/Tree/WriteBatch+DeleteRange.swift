@@ -135,6 +135,8 @@ extension WriteBatch {
     guard let parting = (0..<depth).first(where: { left.path[$0].index != right.path[$0].index }),
       left.path[parting].index < right.path[parting].index
     else { throw source.boundsError(UnsafeRawPointer(left.leaf.page)) }
+    // Each branch on the two paths may get an empty subtree, with one page for each level below it.
+    try reservePages(depth * (depth + 1))
     try drop { (dropped) throws(DatabaseError) in
       try dropOverflows(left.leaf.view, from: left.index, to: left.leaf.view.count, &dropped)
       try dropOverflows(right.leaf.view, from: 0, to: right.index + 1, &dropped)

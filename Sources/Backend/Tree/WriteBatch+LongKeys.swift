@@ -19,13 +19,20 @@ extension WriteBatch {
     let rest = key.count - geometry.keyMax
     let room = valueMax - 4 - rest
     guard value.count <= room else { throw .valueLength(value.count, maximum: room) }
-    let stored = UnsafeMutableRawBufferPointer.allocate(byteCount: 4 + rest + value.count, alignment: 8)
-    defer { stored.deallocate() }
-    stored.storeBytes(of: UInt32(rest).littleEndian, as: UInt32.self)
-    UnsafeMutableRawBufferPointer(rebasing: stored[4...]).copyMemory(from: .init(rebasing: key[geometry.keyMax...]))
-    UnsafeMutableRawBufferPointer(rebasing: stored[(4 + rest)...]).copyMemory(from: value)
+    let length = 4 + rest + value.count
+    func fill(_ memory: UnsafeMutableRawPointer) {
+      memory.storeBytes(of: UInt32(rest).littleEndian, as: UInt32.self)
+      UnsafeMutableRawBufferPointer(start: memory + 4, count: rest).copyMemory(from: .init(rebasing: key.suffix(rest)))
+      UnsafeMutableRawBufferPointer(start: memory + 4 + rest, count: value.count).copyMemory(from: value)
+    }
     try withStoredKey(key, label: label, keyMax: geometry.keyMax) { (name) throws(DatabaseError) in
-      try putStored(tree, name, UnsafeRawBufferPointer(stored))
+      guard isInline(keyLength: name.count, valueLength: length) else {
+        return try putInRun(tree, name, length: length, fill: fill)
+      }
+      try Allocation.withTemporary(length) { (stored) throws(DatabaseError) in
+        stored.baseAddress.map(fill)
+        try putStored(tree, name, UnsafeRawBufferPointer(stored))
+      }
     }
     needs(version: FormatVersion.longKeys)
   }

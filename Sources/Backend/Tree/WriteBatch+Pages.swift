@@ -88,6 +88,7 @@ extension WriteBatch {
     _ published: UnsafeRawPointer
   ) throws(DatabaseError) -> (id: PageID, page: UnsafeMutableRawPointer) {
     let original = PageHeader(published)
+    try reservePages(1)
     guard retire(original.id, count: 1, born: original.transaction) else {
       throw .corrupt(page: original.id, reason: .freePage)
     }
@@ -180,6 +181,7 @@ extension WriteBatch {
   /// Marks pages of the file as replaced. Throws if they are not in use, which means that they are referenced twice or
   /// that the bitmap belongs to another checkpoint.
   func free(_ first: PageID, count: Int) throws(DatabaseError) {
+    try checkRoomToFree()
     guard retire(first, count: count) else { throw .corrupt(page: first, reason: .freePage) }
   }
 

@@ -45,19 +45,24 @@ extension WriteBatch {
       let branch = BranchEditor(page, pageSize: geometry.pageSize)
       let index = right ? branch.view.count : 0
       path[step] = PathStep(page: page, index: index)
-      if branch.view.prefixLength > prefixLength, !shorten(tree, branch, step: step, to: prefixLength) { return false }
+      if branch.view.prefixLength > prefixLength {
+        guard try shorten(tree, branch, step: step, to: prefixLength) else { return false }
+      }
       (id, page) = try writableChild(step)
     }
     let leaf = LeafEditor(page, pageSize: geometry.pageSize)
-    return leaf.view.prefixLength <= prefixLength || shorten(tree, leaf, id, to: prefixLength)
+    return leaf.view.prefixLength <= prefixLength ? true : try shorten(tree, leaf, id, to: prefixLength)
   }
 
-  private func shorten(_ tree: TreeID, _ branch: BranchEditor, step: Int, to prefixLength: Int) -> Bool {
+  private func shorten(_ tree: TreeID, _ branch: BranchEditor, step: Int, to prefixLength: Int) throws(DatabaseError)
+    -> Bool
+  {
     let view = branch.view
     let tails = view.tailsSize(0..<view.count, prefixLength: prefixLength)
     let size = BranchPage.size(separators: view.count, tails: tails, prefixLength: prefixLength, level: view.level)
     guard size <= geometry.pageSize else {
       // Its separators all begin with the longer prefix, so it splits like any page.
+      try reserveSplit()
       splitBranch(tree, step: step, BranchContents(view, keyBuffer: buffers.entry), appended: false)
       return false
     }
@@ -65,12 +70,13 @@ extension WriteBatch {
     return true
   }
 
-  private func shorten(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, to prefixLength: Int) -> Bool {
+  private func shorten(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, to prefixLength: Int) throws(DatabaseError)
+    -> Bool
+  {
     let n = leaf.view.count
     let size = leaf.view.weight(from: 0, to: n, prefixLength: prefixLength, pageSize: geometry.pageSize) + prefixLength
     guard size <= geometry.capacity else {
-      splitLeaf(
-        tree, leaf, id, at: max(1, n / 2), newKey: UnsafeRawBufferPointer(start: nil, count: 0))
+      try splitLeaf(tree, leaf, id, at: max(1, n / 2), newKey: noKey)
       return false
     }
     rewrite(leaf, prefixLength: prefixLength)

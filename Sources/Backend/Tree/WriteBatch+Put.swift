@@ -19,7 +19,7 @@ extension WriteBatch {
 
   /// Sets `key` to `value`. Copies O(log n) pages, or none if the path is already dirty.
   ///
-  /// Throws `keyLength`, `valueLength`, `noSpace` (for an overflow value) or `corrupt`.
+  /// Throws `keyLength`, `valueLength`, `noSpace` (for an overflow value), `corrupt`, or `io` for a lack of memory.
   package func put(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPosition? = nil
   ) throws(DatabaseError) {
@@ -36,12 +36,27 @@ extension WriteBatch {
   func putStored(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPosition? = nil
   ) throws(DatabaseError) {
+    if _fastPath(isInline(keyLength: key.count, valueLength: value.count)) {
+      try insert(tree, key, StoredValue(bytes: value, isOverflow: false), at: place)
+      return changed()
+    }
+    try putInRun(tree, key, length: value.count, at: place) {
+      // A value that is too long for a leaf has an address.
+      $0.copyMemory(from: value.baseAddress.unsafelyUnwrapped, byteCount: value.count)
+    }
+  }
+
+  /// Puts an entry whose value `fill` writes into an overflow run. It runs before the edit moves or frees anything.
+  @inline(never) func putInRun(
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, length: Int, at place: EntryPosition? = nil,
+    fill: (UnsafeMutableRawPointer) -> Void
+  ) throws(DatabaseError) {
     // 16 bytes for an overflow reference, as two words on the stack.
     var reference: (UInt64, UInt64) = (0, 0)
     try withUnsafeMutableBytes(of: &reference) { (buffer) throws(DatabaseError) in
       // A tuple of two words has an address.
       let memory = buffer.baseAddress.unsafelyUnwrapped
-      let stored = try store(value, keyLength: key.count, tree: tree, reference: memory)
+      let stored = try storeInRun(length: length, tree: tree, reference: memory, fill: fill)
       do throws(DatabaseError) {
         try insert(tree, key, stored, at: place)
       } catch {
@@ -60,7 +75,7 @@ extension WriteBatch {
     let length = whole.count
     var known = located?.generation == descent.generation || mutant(.stalePlaceUsed) ? located : nil
     descent.noteEdit()
-    if catalog.roots[Int(tree.raw)].page == 0 { makeRootLeaf(tree, key, length) }
+    if catalog.roots[Int(tree.raw)].page == 0 { try makeRootLeaf(tree, key, length) }
     var hasRedistributed = false
     while true {
       let place = if let place = known.take() { place } else { try find(tree, whole) }
@@ -90,12 +105,13 @@ extension WriteBatch {
         continue
       }
       // This terminates, because each split leaves fewer entries beside the new one, and two entries always fit.
-      splitLeaf(tree, leaf, id, at: splitPoint(leaf, id, index), newKey: whole)
+      try splitLeaf(tree, leaf, id, at: splitPoint(leaf, id, index), newKey: whole)
     }
   }
 
   /// Creates the root leaf of an empty tree. Its prefix is the first key, up to `prefixMax` bytes.
-  private func makeRootLeaf(_ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int) {
+  private func makeRootLeaf(_ tree: TreeID, _ key: UnsafeRawPointer, _ length: Int) throws(DatabaseError) {
+    try reservePages(1)
     let (id, page) = newPage(tree: tree, level: 0)
     let prefix = min(length, geometry.prefixMax)
     _ = LeafBuilder(page, pageSize: geometry.pageSize, count: 0, prefix: key, prefixLength: prefix)

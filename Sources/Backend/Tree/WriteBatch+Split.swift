@@ -50,7 +50,11 @@ extension WriteBatch {
   func isPrepend(_ leaf: LeafEditor, _ index: Int) -> Bool { index == 0 && leaf.view.count >= 16 && descent.isLeftmost }
 
   /// Cuts a leaf before entry `cut`; with `cut` = count the right half is empty, to receive `newKey`.
-  func splitLeaf(_ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, at cut: Int, newKey: UnsafeRawBufferPointer) {
+  /// It throws only before it has changed anything.
+  func splitLeaf(
+    _ tree: TreeID, _ leaf: LeafEditor, _ id: PageID, at cut: Int, newKey: UnsafeRawBufferPointer
+  ) throws(DatabaseError) {
+    try reserveSplit()
     memcpy(buffers.page, leaf.page, geometry.pageSize)
     let old = LeafPage(UnsafeRawPointer(buffers.page))
     let n = old.count
