@@ -69,6 +69,54 @@ struct RecordHintsTests {
     }
   }
 
+  @Test(arguments: [false, true]) func aGetThatFollowsTheHintOfADeletedKeyClearsIt(isBatched: Bool) throws {
+    let directory = try TemporaryDirectory()
+    let database = try load(directory.file("db"))
+    func hints(afterGetting keys: [[UInt8]]) throws -> Int {
+      try database.withSnapshot { snapshot in
+        let view = snapshot.tree(TreeID(0))
+        _ = view.hintWords
+        // The first pass verifies the pages.
+        for _ in 0..<2 { if isBatched { _ = try view.values(keys) } else { _ = try wrongValues(view, keys) } }
+        return view.hintWords.count { $0 != 0 }
+      }
+    }
+    let deleted = stride(from: 1, to: Self.keys.count, by: 2).map { Self.keys[$0] }
+    #expect(try hints(afterGetting: deleted) > deleted.count * 9 / 10)
+    try database.write { batch in for key in deleted { _ = try batch.delete(TreeID(0), key) } }
+    // A key that meets no tie in a branch descends only once, and may keep its hint.
+    #expect(try hints(afterGetting: deleted) < deleted.count / 4)
+  }
+
+  @Test func aRegionThatIsFullOfTheHintsOfDeletedKeysIsRenewed() throws {
+    let directory = try TemporaryDirectory()
+    let database = try Database.open(directory.file("db"))
+    for generation in 0..<5 {
+      let keys = (0..<4000).map { Array("\(generation)/\($0)".utf8) }
+      try database.write { batch in
+        let tree = try batch.openTree("t")
+        _ = try batch.deleteRange(tree, from: nil, to: nil)
+        for key in keys { try batch.put(tree, key, key) }
+      }
+      try database.withSnapshot { (snapshot) throws in
+        let view = snapshot.tree(TreeID(0))
+        _ = view.hintWords
+        for _ in 0..<4 { #expect(try wrongValues(view, keys) == 0) }
+        // The region has two words for each key. Without renewal, the third generation leaves 2% of them empty.
+        #expect(view.hintWords.count { $0 == 0 } > view.hintWords.count / 5)
+      }
+    }
+  }
+
+  @Test func theHintsOfTreesThatShareBucketsDoNotCountAsStale() throws {
+    let hints = try #require(RecordHints(fileSize: 1 << 30))
+    defer { hints.free() }
+    for tree in 0..<UInt8(2) { _ = hints.buckets(of: TreeID(tree), entries: 1000, gets: 1 << 20) }
+    #expect(hints.foreignKeys(of: TreeID(0)) == 0)
+    _ = hints.buckets(of: TreeID(2), entries: 5_000_000, gets: 1 << 20)
+    #expect(hints.foreignKeys(of: TreeID(0)) >= 5_000_000 && hints.foreignKeys(of: TreeID(2)) >= 2000)
+  }
+
   @Test func aTreesLookupHintTableIsAllocatedOrEnlargedOnlyAfterManyGets() throws {
     let hints = try #require(RecordHints(fileSize: 1 << 30))
     defer { hints.free() }

@@ -13,12 +13,14 @@ extension TreeView {
     var pages = nt_pages(
       base: source.base, shift: source.shift, size: source.pageSize, verified: source.verified?.bits, prefix: prefix,
       prefix_length: prefixLength, root: root.page, level: UInt32(truncatingIfNeeded: root.level), limit: source.limit,
-      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: nil, bucket_count: 0
-    )
+      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: nil,
+      bucket_count: 0,
+      key_count: 0)
     guard gets > 0, let hints else { return pages }
     // In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
     let entries = _fastPath(guessesChildren) ? root.live : min(root.live / 4, 1 << 20)
     (pages.buckets, pages.bucket_count) = hints.buckets(of: id, entries: entries, gets: gets)
+    pages.key_count = root.live &+ hints.foreignKeys(of: id)
     return pages
   }
 

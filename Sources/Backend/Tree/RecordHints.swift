@@ -1,7 +1,7 @@
 // Remembers how gets reached their keys. A hint chooses among children whose separators share the key's head, and
 // locates the record, so that a get compares one key and waits for its leaf once. The C shim's hints.h has its fields.
 //
-// A hint never decides a result (see lookups.c), so nothing invalidates hints, and any thread may write them.
+// A hint never decides a result (see lookups.c), so writers invalidate no hints, and any thread may write them.
 
 import CNeedletail
 import Glibc
@@ -14,8 +14,15 @@ struct RecordHints: @unchecked Sendable {
     let extent = Atomic<UInt64>(0)
     /// The most entries for which the region is kept.
     let entriesMax = Atomic<UInt64>(0)
+    /// The most entries of the other trees whose regions overlap this one.
+    let foreignEntries = Atomic<UInt64>(0)
     /// The gets that have asked for a larger region. A lost increment only delays it.
     let requests = Atomic<UInt64>(0)
+
+    var buckets: Range<UInt64> {
+      let extent = extent.load(ordering: .relaxed)
+      return extent >> 32..<extent >> 32 + extent & 0xffff_ffff
+    }
   }
 
   /// Each tree's region, followed by `next` and `end`.
@@ -76,6 +83,11 @@ struct RecordHints: @unchecked Sendable {
     return (table + Int(extent >> 32) &* NT_BUCKET_BYTES, extent & 0xffff_ffff)
   }
 
+  /// The most keys of other trees that have hints in a tree's buckets.
+  @inline(__always) func foreignKeys(of tree: TreeID) -> UInt64 {
+    regions[Int(tree.raw)].foreignEntries.load(ordering: .relaxed)
+  }
+
   /// Assigns a new region after one get for every 512 bytes of it, so that a short program does not pay for its memory.
   @inline(never) private func request(_ region: UnsafeMutablePointer<Region>, _ entries: UInt64, _ gets: Int) -> UInt64
   {
@@ -89,8 +101,20 @@ struct RecordHints: @unchecked Sendable {
       let load = buckets < Self.bucketsMax ? Self.load.full : Self.load.useless
       region.pointee.entriesMax.store(max(entries, buckets * load), ordering: .relaxed)
       region.pointee.extent.store(allocate(buckets, of: bucketsMax) << 32 | buckets, ordering: .relaxed)
+      countForeignEntries()
     }
     return region.pointee.extent.load(ordering: .relaxed)
+  }
+
+  /// Gets empty the buckets that have more hints than keys. They must not take another tree's hints for stale ones.
+  private func countForeignEntries() {
+    for i in 0..<treesMax where !regions[i].buckets.isEmpty {
+      var entries: UInt64 = 0
+      for other in 0..<treesMax where other != i && regions[other].buckets.overlaps(regions[i].buckets) {
+        entries += regions[other].entriesMax.load(ordering: .relaxed)
+      }
+      regions[i].foreignEntries.store(entries, ordering: .relaxed)
+    }
   }
 
   /// Returns the first of the buckets. At the table's end, or in a race, regions overlap and share their buckets.

@@ -62,13 +62,27 @@ NT_INLINE uint64_t one_of_64(void) {
   return ticks * 0x9e3779b97f4a7c15 >> 58;
 }
 
+/// Empties the 16 buckets around a full one if they have far more hints than the tree's keys explain. Most are then those
+/// of deleted keys, which would keep new keys out. A margin of 32 hints is four standard deviations.
+__attribute__((noinline, cold)) static void renew_if_stale(const struct nt_pages *pages, const uint32_t *bucket) {
+  enum { GROUP = 16, WORDS = GROUP * BUCKET_WORDS };
+  const long count = pages->bucket_count, index = (bucket - (uint32_t *)pages->buckets) / BUCKET_WORDS;
+  if (count < GROUP || pages->key_count >= (uint64_t)count * (BUCKET_WORDS - 1)) return;
+  uint32_t *words = pages->buckets + min(index & -GROUP, count - GROUP) * NT_BUCKET_BYTES;
+  long used = 0;
+  for (int i = 0; i < WORDS; i++) used += __atomic_load_n(words + i, __ATOMIC_RELAXED) != 0;
+  if (used < min(pages->key_count * GROUP / count + 32, WORDS - 4)) return;
+  for (int i = 0; i < WORDS; i++) __atomic_store_n(words + i, 0, __ATOMIC_RELAXED);
+}
+
 /// Replaces the hint with the same tag, or takes an empty word. A full bucket gives up a word only one time in eight:
 /// its keys would otherwise evict each other for ever, and each write takes the cache line from all other readers.
-NT_INLINE void store_hint(uint32_t *bucket, uint32_t hint, tag_search find_tag) {
+NT_INLINE void store_hint(const struct nt_pages *pages, uint32_t *bucket, uint32_t hint, tag_search find_tag) {
   uint32_t *word = find_tag(bucket, (uint8_t)hint) ?: find_tag(bucket, 0);
   if (!word) {
     const uint64_t victim = one_of_64();
     if (victim >= BUCKET_WORDS) return;
+    renew_if_stale(pages, bucket);
     word = bucket + victim;
   }
   if (__atomic_load_n(word, __ATOMIC_RELAXED) != hint) __atomic_store_n(word, hint, __ATOMIC_RELAXED);

@@ -73,7 +73,7 @@ NT_INLINE bool learn(Pages *pages, Lookup *lookup, long i, Way way) {
   const long n = lookup->count, record = leaf_slots(lookup->page, n)[i];
   if (lookup->bucket) {
     const long fields = part_of(pages, record) << TAG_BITS | i >> lost_bits(n, lookup->used) << lookup->used;
-    store_hint(lookup->bucket, lookup->trail | (uint32_t)fields, way.find_tag);
+    store_hint(pages, lookup->bucket, lookup->trail | (uint32_t)fields, way.find_tag);
   }
   lookup->index = i;
   return take_value(pages, lookup, record);

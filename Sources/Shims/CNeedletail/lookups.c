@@ -42,6 +42,11 @@ NT_INLINE Span get(Pages *pages, Span key, bool follows_hint, Way way) {
   prepare(&lookup, key, &word);
   request_hint(pages, &lookup, follows_hint);
   if (step_to_root(pages, &lookup, way)) descend(pages, &lookup, NULL, way);
+  // The hint of a deleted key would make each of its gets descend twice.
+  if (!follows_hint && lookup.result.count == NT_MISSING) {
+    uint32_t *word = way.find_tag(lookup.bucket, (uint8_t)lookup.trail);
+    if (word) __atomic_store_n(word, 0, __ATOMIC_RELAXED);
+  }
   return conclude(pages, &lookup, way);
 }
 

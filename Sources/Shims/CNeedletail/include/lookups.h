@@ -26,6 +26,8 @@ struct nt_pages {
   /// The tree's hints: `bucket_count` buckets of NT_BUCKET_BYTES, or none.
   void *_Nullable buckets;
   uint64_t bucket_count;
+  /// The most keys that can have valid hints in those buckets.
+  uint64_t key_count;
 };
 
 enum { NT_BUCKET_BYTES = 32 };
