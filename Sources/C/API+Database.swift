@@ -5,6 +5,9 @@ import CNeedletailAPI
 import NeedletailBackend
 import Synchronization
 
+/// How long `NT_TIMED` and `nt_sync_timed` wait for another process.
+var timedWait_ns: UInt64 { 100_000_000 }
+
 @c @implementation public func nt_abi_version() -> UInt32 { UInt32(NT_ABI_VERSION) }
 
 @c @implementation public func nt_open(
@@ -80,6 +83,18 @@ extension DatabaseOptions {
     let handle = try DatabasePointer(checking: db)
     try handle.checkWritable()
     try engine { () throws(DatabaseError) in try handle.pointee.database.sync() }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_sync_timed(_ db: OpaquePointer?, _ goal: UnsafeMutablePointer<UInt64>?) -> Int32 {
+  status { () throws(Failure) in
+    let handle = try DatabasePointer(checking: db)
+    guard let goal else { throw .null }
+    try handle.checkWritable()
+    try engine { () throws(DatabaseError) in
+      try handle.pointee.database.sync(upTo: &goal.pointee, patience_ns: timedWait_ns)
+    }
     return NT_OK
   }
 }

@@ -44,7 +44,7 @@ private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failur
   handle.pointee.writes.add(1, ordering: .relaxed)
   handle.pointee.writeTurn.lock()
   let write: OpenWrite
-  let end_ns = flags.hasAny(NT_TIMED) ? monotonicNanoseconds() + 100_000_000 : .max
+  let end_ns = flags.hasAny(NT_TIMED) ? monotonicNanoseconds() + timedWait_ns : .max
   do { write = try handle.pointee.database.beginWrite(turnBy_ns: end_ns) } catch {
     endTurn(handle)
     guard case .inUse(let path) = error else { throw Failure(error) }

@@ -18,6 +18,8 @@ static void null_pointers(void) {
   INVALID(nt_open(NULL, NULL, &other));
   INVALID(nt_open("other", NULL, NULL));
   INVALID(nt_sync(NULL));
+  INVALID(nt_sync_timed(NULL, &count));
+  INVALID(nt_sync_timed(db, NULL));
   INVALID(nt_info(db, NULL));
   INVALID(nt_readers(db, NULL, NULL));
   INVALID(nt_begin(NULL, 0, &out));

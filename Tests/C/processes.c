@@ -1,4 +1,5 @@
 /* Threads, fork and other processes. */
+#include <errno.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -40,6 +41,7 @@ static void inherited_handles(void) {
     GIVES(NT_FORKED, nt_cursor_get(cursor, NT_FIRST, NULL, NULL));
     GIVES(NT_FORKED, nt_begin(db, 0, &txn));
     GIVES(NT_FORKED, nt_sync(db));
+    GIVES(NT_FORKED, nt_sync_timed(db, &(uint64_t){0}));
     GIVES(NT_FORKED, nt_commit(writer));
     nt_cursor_close(cursor);
     nt_abort(reader);
@@ -94,6 +96,7 @@ static void read_only_processes(void) {
   nt_txn *txn;
   GIVES(NT_NOT_WRITABLE, nt_begin(db, NT_WRITE, &txn));
   GIVES(NT_NOT_WRITABLE, nt_sync(db));
+  GIVES(NT_NOT_WRITABLE, nt_sync_timed(db, &(uint64_t){0}));
   GIVES(NT_BUSY, nt_open("db", NULL, &other));
   OK(nt_close(db));
 }
@@ -117,6 +120,46 @@ static void commits_survive_kill(void) {
     nt_abort(txn);
     OK(nt_close(db));
   }
+}
+
+/* Lets a child that stops itself run until its next stop. */
+static void resume(pid_t child) {
+  int status;
+  CHECK(kill(child, SIGCONT) == 0 && waitpid(child, &status, WUNTRACED) == child && WIFSTOPPED(status));
+}
+
+static int timed_sync_times_out(nt_db *db, uint64_t *goal) {
+  int code = nt_sync_timed(db, goal);
+  CHECK(code == NT_OK || (code == NT_IO && errno == ETIMEDOUT));
+  return code != NT_OK;
+}
+
+static void timed_sync_keeps_its_goal(void) {
+  nt_db *db;
+  int status;
+  pid_t child = fork();
+  OK(try_open("db", NT_CREATE | NT_TAKE_TURNS, &db));
+  while (child == 0) {
+    raise(SIGSTOP);
+    OK(nt_sync(db));
+    store(db, "k", "v");
+  }
+  CHECK(waitpid(child, &status, WUNTRACED) == child && WIFSTOPPED(status));
+  /* The child's background thread may sync before the child stops, so each state can take several attempts. */
+  uint64_t goal, later;
+  do {
+    resume(child);
+    goal = 0;
+  } while (!timed_sync_times_out(db, &goal));
+  CHECK(timed_sync_times_out(db, &goal));
+  do {
+    resume(child);
+    later = 0;
+  } while (!timed_sync_times_out(db, &later));
+  OK(nt_sync_timed(db, &goal));
+  CHECK(kill(child, SIGKILL) == 0 && wait_for(child) == SIGKILL);
+  OK(nt_sync_timed(db, &later));
+  OK(nt_close(db));
 }
 
 static void *begin_write(void *db) { return begin(db, NT_WRITE); }
@@ -198,4 +241,5 @@ static void close_races_with_readers(void) {
 
 const test process_tests[] = {
     TEST(inherited_handles),      TEST(read_only_processes),      TEST(commits_survive_kill), TEST(transactions_change_threads),
-    TEST(readers_beside_writers), TEST(close_races_with_readers), TEST(child_reopens_the_parents_file), {0}};
+    TEST(readers_beside_writers), TEST(close_races_with_readers), TEST(child_reopens_the_parents_file),
+    TEST(timed_sync_keeps_its_goal), {0}};

@@ -242,9 +242,19 @@ extension Database {
   }
 
   /// Makes the updates of other processes durable, which this process can see as well as its own.
-  func syncOtherWriters() throws(DatabaseError) {
+  func syncOtherWriters(upTo newest: UInt64 = .max, until end_ns: UInt64 = .max) throws(DatabaseError) {
     guard let turns, !mutant(.otherWritersNotSynced) else { return }
-    try turns.lock.awaitHoldersSync(taking: turns.taking, path: path)
+    try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, taking: turns.taking, path: path)
+  }
+
+  /// As `sync`, but throws `io` with `ETIMEDOUT` after waiting for another process for `patience_ns`.
+  ///
+  /// The first attempt passes 0 as `newest`, and receives the transaction to wait for. Later attempts keep that goal,
+  /// because they might never catch up with a busy writer whose syncs take longer than `patience_ns`.
+  package func sync(upTo newest: inout UInt64, patience_ns: UInt64) throws(DatabaseError) {
+    try checkpoint()
+    if newest == 0, let turns { newest = turns.lock.exportedTransaction }
+    try syncOtherWriters(upTo: newest, until: monotonicNanoseconds() + patience_ns)
   }
 
   /// Runs a checkpoint for the background thread. Returns false if that thread is no longer needed. If an error latches

@@ -94,10 +94,13 @@ struct TurnLock: Sendable {
   /// For a holder whose exported updates can never become durable. The next turn undoes them.
   func noteSyncFailed() { noteSynced(Self.failed) }
 
-  /// Returns when the updates that another process has exported so far are durable, or that process has died. Throws
-  /// `io` if it has failed to save them. `taking` must be held to take the turn.
-  func awaitHoldersSync(taking: Lock, path: String) throws(DatabaseError) {
-    let wanted = memory[.current].pointee.load(ordering: .acquiring) >> 1
+  var exportedTransaction: UInt64 { memory[.current].pointee.load(ordering: .acquiring) >> 1 }
+
+  /// Returns when the updates that another process has exported so far, up to the transaction `newest`, are durable, or
+  /// that process has died. Throws `io` if it has failed to save them, and with `ETIMEDOUT` after the monotonic time
+  /// `end_ns`. `taking` must be held to take the turn.
+  func awaitHoldersSync(upTo newest: UInt64, until end_ns: UInt64, taking: Lock, path: String) throws(DatabaseError) {
+    let wanted = min(newest, exportedTransaction)
     let turn = memory[.turnsTaken].relaxed
     while true {
       // Load this first, because the holder reports a failure before it ends its turn.
@@ -108,6 +111,9 @@ struct TurnLock: Sendable {
         throw .io(operation: "another process's sync of \(path)", errno: EIO, offset: 0)
       }
       if !isPending || (reportsSyncs && synced >= wanted) { return }
+      guard monotonicNanoseconds() < end_ns else {
+        throw .io(operation: "waiting for another process's sync", errno: ETIMEDOUT, offset: 0)
+      }
       if !reportsSyncs, taking.lock(within_s: 0) {
         defer { taking.unlock() }
         try requestEndOfTurn(path: path)
