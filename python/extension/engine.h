@@ -169,6 +169,9 @@ static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 /* A reference that is released at the end of its scope. */
 #define OWNED __attribute__((cleanup(release_object))) PyObject *
 
+/* Besides the library's codes: an exception is set, or a timed wait for another process has to be repeated. */
+enum { RAISED = -1, WAIT_PENDING = -2 };
+
 /* errors.c. The raise functions return NULL. */
 
 bool import_errors(void);

@@ -1,6 +1,8 @@
 /* The base class of needletail.Environment. attachment.c opens its file. */
 #include "engine.h"
 
+#include <errno.h>
+
 Link environments = {&environments, &environments};
 
 static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), PyObject *Py_UNUSED(kwargs)) {
@@ -38,14 +40,15 @@ static void environment_dealloc(Environment *env) {
   free_object(env);
 }
 
-/* Runs function without the GIL. close() waits for it. */
-static int call_unlocked(Environment *env, int (*function)(nt_db *), nt_db *handle) {
+/* Releases the GIL for a call of the library. close() waits until resume. */
+static PyThreadState *suspend(Environment *env) {
   env->process.busy++;
-  PyThreadState *thread = PyEval_SaveThread();
-  int code = function(handle);
+  return PyEval_SaveThread();
+}
+
+static void resume(Environment *env, PyThreadState *thread) {
   PyEval_RestoreThread(thread);
   env->process.busy--;
-  return code;
 }
 
 static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
@@ -66,17 +69,34 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
   nt_db *handle = env->process.attachment->handle;
   env->process.attachment->handle = NULL;
   environment_detach(env);
-  return succeeded(call_unlocked(env, nt_close, handle)) ? Py_NewRef(Py_None) : NULL;
+  PyThreadState *thread = suspend(env);
+  int code = nt_close(handle);
+  resume(env, thread);
+  return succeeded(code) ? Py_NewRef(Py_None) : NULL;
 }
 
+/* Returns the library's code, or WAIT_PENDING. */
+static int sync_step(Environment *env, uint64_t *goal) {
+  Attachment *attachment = attachment_retain(env->process.attachment);
+  PyThreadState *thread = suspend(env);
+  int code = nt_sync_timed(attachment->handle, goal);
+  /* A network file system, which is never shared, has timeouts of its own. */
+  if (code == NT_IO && errno == ETIMEDOUT && attachment->shared) code = WAIT_PENDING;
+  resume(env, thread);
+  attachment_release(attachment);
+  return code;
+}
+
+/* The wait for another process has no limit, but a signal or close() can end it between two steps. */
 static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   PARSE(argument, "sync", 0, {"force"});
-  if (!environment_enter(env)) return NULL;
-  if (env->readonly) Py_RETURN_NONE;
-  Attachment *attachment = attachment_retain(env->process.attachment);
-  int code = call_unlocked(env, nt_sync, attachment->handle);
-  attachment_release(attachment);
-  return succeeded(code) ? Py_NewRef(Py_None) : NULL;
+  uint64_t goal = 0;
+  while (environment_enter(env)) {
+    int code = env->readonly ? NT_OK : sync_step(env, &goal);
+    if (code != WAIT_PENDING) return succeeded(code) ? Py_NewRef(Py_None) : NULL;
+    if (PyErr_CheckSignals() < 0) break;
+  }
+  return NULL;
 }
 
 static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {

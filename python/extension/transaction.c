@@ -2,6 +2,7 @@
 #include "engine.h"
 
 #include <errno.h>
+#include <time.h>
 
 bool transaction_wait(Transaction *txn) {
   if (txn->generation != process_generation) return false;
@@ -41,15 +42,26 @@ void transaction_resume(Transaction *txn, PyThreadState *thread) {
   txn->busy = false;
 }
 
+/* Waits for 100 ms at most, because a signal that another thread receives does not interrupt the wait. */
+static bool try_write_lock(Environment *env) {
+  enum { STEP = 100000000, SECOND = 1000000000 };
+  struct timespec end;
+  clock_gettime(CLOCK_MONOTONIC, &end);
+  end.tv_sec += (end.tv_nsec + STEP) / SECOND;
+  end.tv_nsec = (end.tv_nsec + STEP) % SECOND;
+  PyThreadState *thread = PyEval_SaveThread();
+  bool locked = sem_clockwait(&env->process.write_lock, CLOCK_MONOTONIC, &end) == 0;
+  PyEval_RestoreThread(thread);
+  return locked;
+}
+
 static bool lock_writer(Environment *env) {
   unsigned long self = thread_identity();
   while (environment_enter_writer(env)) {
     if (env->process.writer_thread == self)
       return raise_error("LockError", "this thread already has a write transaction; commit or abort it first");
     if (!shutdown_allows_wait(env)) return false;
-    PyThreadState *thread = PyEval_SaveThread();
-    bool locked = sem_wait(&env->process.write_lock) == 0;
-    PyEval_RestoreThread(thread);
+    bool locked = try_write_lock(env);
     if (locked && environment_is_attached(env)) {
       env->process.writer_thread = self;
       env->process.writer_attachment = attachment_retain(env->process.attachment);
@@ -75,8 +87,7 @@ static void note_attachment(Transaction *txn, const Attachment *attachment) {
   txn->excludes_writers = !attachment->shared;
 }
 
-/* The begin functions return the library's code, or RAISED. They detach env from a file that was replaced. */
-enum { RAISED = -1, TURN_PENDING = -2 };
+/* The begin functions return the library's code, RAISED or WAIT_PENDING. They detach env from a file that was replaced. */
 
 static int begin_write(Environment *env, Transaction *txn) {
   if (!lock_writer(env)) return RAISED;
@@ -88,7 +99,7 @@ static int begin_write(Environment *env, Transaction *txn) {
   pthread_mutex_lock(&env->process.writer_call);
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_begin(attachment->handle, flags, &txn->handle);
-  if (code == NT_IO && errno == ETIMEDOUT) code = TURN_PENDING;
+  if (code == NT_IO && errno == ETIMEDOUT) code = WAIT_PENDING;
   /* This cannot fail in a write transaction that has just begun. */
   if (code == NT_OK && env->txn_memory) nt_txn_set_memory(txn->handle, env->txn_memory);
   env->process.writer = txn->handle;
@@ -119,9 +130,9 @@ static bool begin(Environment *env, Transaction *txn, bool writes) {
   while (true) {
     int code = writes ? begin_write(env, txn) : begin_read(env, txn);
     /* During the shutdown, the turn may belong to a daemon thread that never runs again. */
-    if ((code == NT_BUSY && writes) || (code == TURN_PENDING && !Py_IsInitialized())) {
+    if ((code == NT_BUSY && writes) || (code == WAIT_PENDING && !Py_IsInitialized())) {
       if (!environment_await_writing(env, &deadline)) return false;
-    } else if (code != NT_REPLACED && code != TURN_PENDING) {
+    } else if (code != NT_REPLACED && code != WAIT_PENDING) {
       return code != RAISED && succeeded(code);
     }
     if (PyErr_CheckSignals() < 0) return false;

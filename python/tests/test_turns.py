@@ -290,6 +290,72 @@ def test_close_ends_the_wait_for_a_turn(env, holder):
         assert "the environment is closed" in str(write.exception(60))
 
 
+def interrupt(call, handler=signal.default_int_handler):
+    """Signals arrive until the handler has run inside the call. Another thread receives them, so no system call fails."""
+    def handle(number, frame):
+        if frame.f_code.co_filename != threading.__file__ and frame.f_code is not interrupt.__code__ and not done.is_set():
+            done.set()
+            handler(number, frame)
+
+    def send():
+        while not done.wait(0.05):
+            signal.raise_signal(signal.SIGUSR1)
+
+    done, sender = threading.Event(), threading.Thread(target=send)
+    previous = signal.signal(signal.SIGUSR1, handle)
+    try:
+        sender.start()
+        call()
+    finally:
+        done.set()
+        sender.join()
+        signal.signal(signal.SIGUSR1, previous)
+
+
+@pytest.fixture
+def stopped_writer(env):
+    """Another process, stopped before its commit is durable."""
+    def work():
+        while True:
+            increment(env)
+            signal.raise_signal(signal.SIGSTOP)
+
+    child = start(work)
+    os.waitpid(child.pid, os.WUNTRACED)
+    # Its background thread may have synced first. This open fails only while a writer has the turn.
+    with pytest.raises(needletail.LockError):
+        while True:
+            needletail.open(env.path(), readonly=True, lock=False).close()
+            os.kill(child.pid, signal.SIGCONT)
+            os.waitpid(child.pid, os.WUNTRACED)
+    yield child
+    kill(child)
+
+
+def test_the_wait_of_sync_ends_with_a_signal_or_close(env, stopped_writer):
+    with pytest.raises(KeyboardInterrupt):
+        interrupt(lambda: env.sync())
+    with needletail.open(env.path()) as second, pytest.raises(needletail.Error, match="the environment is closed"):
+        interrupt(lambda: second.sync(), lambda *_: second.close())
+    with needletail.open(env.path()) as third, ThreadPoolExecutor(1) as pool:
+        sync = pool.submit(third.sync)
+        with pytest.raises(TimeoutError):
+            sync.result(0.3)
+        third.close()
+        assert "the environment is closed" in str(sync.exception(60))
+    interrupt(lambda: env.sync(), lambda *_: stopped_writer.kill())
+
+
+def test_a_signal_ends_the_wait_of_open_db(env, holder):
+    with pytest.raises(KeyboardInterrupt):
+        interrupt(lambda: env.open_db(b"new"))
+
+
+def test_a_signal_for_another_thread_ends_the_wait_for_a_thread(env):
+    with ThreadPoolExecutor(1) as pool, pool.submit(env.begin, write=True).result(), pytest.raises(KeyboardInterrupt):
+        interrupt(lambda: env.begin(write=True))
+
+
 def test_a_thread_does_not_wait_for_itself(env):
     with needletail.open(env.path()) as second, env.begin(write=True), pytest.raises(needletail.LockError, match="this thread"):
         second.begin(write=True)
