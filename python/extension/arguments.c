@@ -50,15 +50,24 @@ static bool is_bytes_like(PyObject *object, const char *role) {
   return PyErr_Format(PyExc_TypeError, "a %s must be bytes-like, not %R%s", role, Py_TYPE(object), advice);
 }
 
+static bool is_key_size(Py_ssize_t size) {
+  return size <= NT_KEY_MAX ||
+         raise_error("BadValsizeError", "the key has %zd bytes; the maximum is %d", size, NT_KEY_MAX);
+}
+
 /* A mutable key is copied, because another thread could change it during a search. */
+static PyObject *copy_key(PyObject *object) {
+  VALUE_BUFFER buffer = {0};
+  if (!is_bytes_like(object, "key") || PyObject_GetBuffer(object, &buffer, PyBUF_FULL_RO) < 0) return NULL;
+  OWNED copy = is_key_size(buffer.len) ? PyBytes_FromStringAndSize(NULL, buffer.len) : NULL;
+  return copy && PyBuffer_ToContiguous(PyBytes_AsString(copy), &buffer, buffer.len, 'C') == 0 ? Py_NewRef(copy) : NULL;
+}
+
 PyObject *parse_search_key(PyObject *object, nt_bytes *key) {
-  if (!PyBytes_CheckExact(object) && !is_bytes_like(object, "key")) return NULL;
-  PyObject *owner = PyBytes_CheckExact(object) ? Py_NewRef(object) : PyBytes_FromObject(object);
-  if (!owner) return NULL;
-  *key = (nt_bytes){PyBytes_AsString(owner), (size_t)Py_SIZE(owner)};
-  if (key->size <= NT_KEY_MAX) return owner;
-  Py_DECREF(owner);
-  return raise_error("BadValsizeError", "the key has %zu bytes; the maximum is %d", key->size, NT_KEY_MAX);
+  if (PyBytes_CheckExact(object) && !is_key_size(Py_SIZE(object))) return NULL;
+  PyObject *owner = PyBytes_CheckExact(object) ? Py_NewRef(object) : copy_key(object);
+  if (owner) *key = (nt_bytes){PyBytes_AsString(owner), (size_t)Py_SIZE(owner)};
+  return owner;
 }
 
 PyObject *parse_key(PyObject *object, nt_bytes *key) {
