@@ -115,7 +115,7 @@ PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
 }
 
 /* Returns the key's owner. The iterable may have ended the transaction, so each item enters it again. */
-static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_bytes *key, Py_ssize_t *added) {
+static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_bytes *key, bool *was_written) {
   if (!PyTuple_Check(item) || PyTuple_Size(item) != 2)
     return PyErr_Format(PyExc_TypeError, "putmulti() expects (key, value) tuples");
   nt_tree *tree;
@@ -123,7 +123,7 @@ static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_byt
   OWNED owner = parse_key(PyTuple_GetItem(item, 0), key);
   if (!owner || !parse_value(PyTuple_GetItem(item, 1), &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
   int code = nt_put(cursor->txn->handle, tree, *key, buffer_bytes(&value), flags);
-  *added += code == NT_OK;
+  *was_written = code == NT_OK;
   return code == NT_EXISTS || edited(cursor->txn, code) ? Py_NewRef(owner) : NULL;
 }
 
@@ -135,13 +135,16 @@ PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   if (!items) return NULL;
   Py_ssize_t consumed = 0, added = 0;
   nt_bytes key = {0};
+  bool was_written = false;
   OWNED owner = NULL;
   for (;; consumed++) {
     OWNED item = PyIter_Next(items);
     if (!item) break;
     Py_XDECREF(owner);
-    if (!(owner = put_item(cursor, item, flags, &key, &added))) return NULL;
+    if (!(owner = put_item(cursor, item, flags, &key, &was_written))) return NULL;
+    added += was_written;
   }
-  if (PyErr_Occurred() || !cursor_enter(cursor) || (owner && !cursor_seek(cursor, key, true))) return NULL;
+  if (PyErr_Occurred() || !cursor_enter(cursor) || (owner && !cursor_follow_put(cursor, key, flags, was_written)))
+    return NULL;
   return Py_BuildValue("nn", consumed, added);
 }

@@ -40,8 +40,9 @@ bool cursor_enter_tree(Cursor *cursor, nt_tree **tree) {
 static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *value) {
   bool stays = cursor->on_entry && (operation == NT_NEXT || operation == NT_PREV);
   /* An edit may have deleted the entry. */
-  if (stays && cursor->txn->write) stays = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL) == NT_OK;
-  int code = nt_cursor_get(cursor->handle, operation, key, value);
+  int code = stays && cursor->txn->write ? nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL) : NT_OK;
+  stays = stays && code == NT_OK;
+  if (code == NT_OK || code == NT_NOT_FOUND) code = nt_cursor_get(cursor->handle, operation, key, value);
   cursor->on_entry = code == NT_OK;
   if (code == NT_OK) cursor->last_key = *key;
   if (code != NT_NOT_FOUND || !stays) return code;
@@ -51,6 +52,7 @@ static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *v
 }
 
 bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry) {
+  if (cursor->deleted_key && !gap_leave(cursor, &operation)) return false;
   nt_bytes *value = parts & PART_VALUE ? &entry->value : NULL;
   PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
   int code = move_handle(cursor, operation, &entry->key, value);
@@ -59,6 +61,7 @@ bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry) {
   if (thread && value && code == NT_OK && !cursor->txn->buffers) fault_in(*value);
   transaction_resume(cursor->txn, thread);
   cursor->positioned = code == NT_OK;
+  cursor->by_put = false;
   return code == NT_NOT_FOUND || succeeded(code);
 }
 
@@ -67,6 +70,15 @@ bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact) {
   if (!cursor_move(cursor, NT_SEEK, PART_KEY, &entry)) return false;
   if (exact && cursor->positioned)
     cursor->positioned = entry.key.size == key.size && memcmp(entry.key.data, key.data, key.size) == 0;
+  return true;
+}
+
+/* As in LMDB, a rejected append leaves the cursor on the last entry. */
+bool cursor_follow_put(Cursor *cursor, nt_bytes key, uint32_t flags, bool was_written) {
+  Entry entry = {.key = key};
+  bool by_put = !cursor->positioned || cursor->by_put;
+  if (!cursor_move(cursor, flags & NT_APPEND && !was_written ? NT_LAST : NT_SEEK, PART_KEY, &entry)) return false;
+  cursor->by_put = by_put;
   return true;
 }
 
@@ -136,37 +148,44 @@ static PyObject *put_method(Cursor *cursor, FASTCALL_PARAMETERS) {
       !cursor_enter_tree(cursor, &tree))
     return NULL;
   int code = nt_put(cursor->txn->handle, tree, key, buffer_bytes(&value), flags);
-  if ((code != NT_EXISTS && !edited(cursor->txn, code)) || !cursor_seek(cursor, key, true)) return NULL;
-  return PyBool_FromLong(code == NT_OK);
-}
-
-static PyObject *exchange(Cursor *cursor, PyObject *object, const Py_buffer *value) {
-  nt_bytes key;
-  nt_tree *tree;
-  OWNED owner = parse_key(object, &key);
-  if (!owner || !cursor_enter_tree(cursor, &tree)) return NULL;
-  OWNED previous = record_exchange(cursor->txn, tree, key, value);
-  if (!previous || !cursor_seek(cursor, key, previous == Py_None)) return NULL;
-  return present(cursor->txn, Py_NewRef(previous));
+  if (code != NT_EXISTS && !edited(cursor->txn, code)) return NULL;
+  return cursor_follow_put(cursor, key, flags, code == NT_OK) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
 static PyObject *replace_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "replace", 2, {"key", "value"});
+  nt_bytes key;
+  nt_tree *tree;
   VALUE_BUFFER value = {0};
-  return parse_value(argument[1], &value) ? exchange(cursor, argument[0], &value) : NULL;
+  OWNED owner = parse_key(argument[0], &key);
+  if (!owner || !parse_value(argument[1], &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
+  OWNED previous = record_exchange(cursor->txn, tree, key, &value);
+  return previous && cursor_follow_put(cursor, key, 0, true) ? present(cursor->txn, Py_NewRef(previous)) : NULL;
 }
 
 static PyObject *pop_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "pop", 1, {"key"});
-  return exchange(cursor, argument[0], NULL);
+  nt_bytes key;
+  nt_tree *tree;
+  OWNED owner = parse_key(argument[0], &key);
+  uint64_t count;
+  if (!owner || !cursor_enter_tree(cursor, &tree) || !cursor_seek(cursor, key, true) ||
+      !succeeded(nt_count(cursor->txn->handle, tree, &count)))
+    return NULL;
+  /* As in py-lmdb, a loop that pops the only entry continues with those that it adds. So no gap may open. */
+  if (count == 1 && cursor->positioned) cursor->on_entry = false;
+  return present(cursor->txn, record_exchange(cursor->txn, tree, key, NULL));
 }
 
 static PyObject *delete_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "delete", 0, {"dupdata"});
   Entry entry;
+  nt_tree *tree;
   if (!cursor_enter(cursor) || (cursor->positioned && !cursor_move(cursor, NT_CURRENT, PART_KEY, &entry))) return NULL;
   if (!cursor->positioned) return Py_NewRef(Py_False);
-  if (!edited(cursor->txn, nt_cursor_delete(cursor->handle))) return NULL;
+  if (!cursor_enter_tree(cursor, &tree) || !edited(cursor->txn, nt_cursor_delete(cursor->handle)) ||
+      !gaps_open(cursor->txn, tree, entry.key, cursor))
+    return NULL;
   return cursor_move(cursor, NT_NEXT, PART_KEY, &entry) ? Py_NewRef(Py_True) : NULL;
 }
 
@@ -208,6 +227,7 @@ static PyObject *cursor_new(PyTypeObject *type, PyObject *args, PyObject *kwargs
 static void cursor_dealloc(Cursor *cursor) {
   close_if_open(cursor);
   if (cursor->handle && cursor->generation == cursor->txn->generation) link_remove(&cursor->link);
+  Py_XDECREF(cursor->deleted_key);
   Py_XDECREF((PyObject *)cursor->db);
   Py_XDECREF((PyObject *)cursor->txn);
   free_object(cursor);
@@ -236,7 +256,8 @@ static PyMethodDef methods[] = {
              "Put (key, value) pairs. Return how many were consumed and how many were written."),
     FASTCALL("replace", replace_method,
              "replace($self, /, key, value)\n--\n\nLike Transaction.replace(), and move to key."),
-    FASTCALL("pop", pop_method, "pop($self, /, key)\n--\n\nLike Transaction.pop(), and move to the entry after key."),
+    FASTCALL("pop", pop_method,
+             "pop($self, /, key)\n--\n\nLike Transaction.pop(), and move between the neighbours of key."),
     FASTCALL("delete", delete_method,
              "delete($self, /, dupdata=False)\n--\n\n"
              "Delete the entry and move to the next. Return False if the cursor is unpositioned."),

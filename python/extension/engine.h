@@ -132,9 +132,12 @@ typedef struct {
   Database *db;      /* or NULL */
   nt_cursor *handle; /* NULL once the cursor or its transaction has ended */
   unsigned long generation;
-  nt_bytes last_key; /* for cursor_inherit; valid while on_entry in a read transaction */
+  nt_bytes last_key;     /* the handle's key; valid while on_entry */
+  PyObject *deleted_key; /* bytes or NULL; see gaps.c */
   bool positioned;
+  bool by_put;   /* only a put has positioned the cursor */
   bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
+  bool is_ahead; /* with deleted_key: the cursor has not shown the handle's entry yet */
   Link link;
 } Cursor;
 
@@ -316,8 +319,17 @@ bool cursor_enter_tree(Cursor *cursor, nt_tree **tree);
 /* Sets cursor->positioned, and the parts of *entry. For NT_SEEK, entry->key is also the input. */
 bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry);
 bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact);
+/* Moves to where a put of key leaves the cursor. */
+bool cursor_follow_put(Cursor *cursor, nt_bytes key, uint32_t flags, bool was_written);
 PyObject *cursor_result(Cursor *cursor, Part parts, const Entry *entry);
 void cursor_free_handle(Cursor *cursor);
+
+/* gaps.c */
+
+/* To be called after key was deleted from tree. except may be NULL. */
+bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *except);
+/* Prepares a cursor with a deleted_key for *operation, which it may replace. */
+COLD bool gap_leave(Cursor *cursor, int *operation);
 
 /* iterator.c */
 

@@ -47,6 +47,11 @@ PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS) {
   return code == NT_EXISTS || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
+/* Completes an nt_delete that has returned code. */
+static bool deleted(Transaction *txn, nt_tree *tree, nt_bytes key, int code) {
+  return code == NT_NOT_FOUND || (edited(txn, code) && gaps_open(txn, tree, key, NULL));
+}
+
 PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "delete", 1, {"key", "value", "db"});
   /* delete(key, db) is a common mistake, which would otherwise delete from the wrong database. */
@@ -57,7 +62,7 @@ PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   OWNED owner = parse_key(argument[0], &key);
   if (!owner || !enter(txn, argument[2], &tree)) return NULL;
   int code = nt_delete(txn->handle, tree, key);
-  return code == NT_NOT_FOUND || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
+  return deleted(txn, tree, key, code) ? PyBool_FromLong(code == NT_OK) : NULL;
 }
 
 PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value) {
@@ -66,8 +71,9 @@ PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const P
   if (code != NT_NOT_FOUND && !succeeded(code)) return NULL;
   OWNED previous = code == NT_OK ? raw_copy(found) : Py_NewRef(Py_None);
   if (!previous) return NULL;
-  code = value ? nt_put(txn->handle, tree, key, buffer_bytes(value), 0) : nt_delete(txn->handle, tree, key);
-  return (!value && code == NT_NOT_FOUND) || edited(txn, code) ? Py_NewRef(previous) : NULL;
+  bool is_done = value ? edited(txn, nt_put(txn->handle, tree, key, buffer_bytes(value), 0))
+                       : deleted(txn, tree, key, nt_delete(txn->handle, tree, key));
+  return is_done ? Py_NewRef(previous) : NULL;
 }
 
 PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS) {

@@ -87,7 +87,7 @@ static void note_attachment(Transaction *txn, const Attachment *attachment) {
   txn->excludes_writers = !attachment->shared;
 }
 
-/* The begin functions return the library's code, RAISED or WAIT_PENDING. They detach env from a file that was replaced. */
+/* The begin functions return the library's code, RAISED or WAIT_PENDING. They detach env from a replaced file. */
 
 static int begin_write(Environment *env, Transaction *txn) {
   if (!lock_writer(env)) return RAISED;

@@ -232,8 +232,7 @@ def test_an_uninitialized_environment_raises():
 CURSOR_ARGUMENTS = {"set_key": 1, "set_range": 1, "get": 1, "pop": 1, "put": 2, "replace": 2}
 
 
-def apply(txn, cursor, operation, key, value):
-    """LMDB leaves the position after a miss undefined, so each miss ends with a move to the first entry."""
+def call_once(txn, cursor, operation, key, value):
     if operation in ("put", "replace"):
         result = getattr(txn, operation)(key, value)
     elif operation in ("get", "pop", "delete"):
@@ -241,7 +240,18 @@ def apply(txn, cursor, operation, key, value):
     else:
         name = operation.removeprefix("cursor.")
         result = getattr(cursor, name)(*(key, value)[:CURSOR_ARGUMENTS.get(name, 0)])
-    return result, cursor.item(), bool(cursor.key()) or cursor.first()
+    return result
+
+
+def apply(txn, cursor, operation, key, value, steps):
+    """Reading the position can change the next step, so `steps` come before it.
+
+    LMDB leaves the position after a miss undefined, so each miss ends with a move to the first entry.
+    """
+    result = call_once(txn, cursor, operation, key, value)
+    may_have_missed = operation in ("set_key", "set_range", "cursor.get", "cursor.pop") and result in (None, False)
+    moves = [] if may_have_missed else [getattr(cursor, step)() for step in steps]
+    return result, moves, cursor.item(), bool(cursor.key()) or cursor.first()
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -251,9 +261,14 @@ def test_random_calls_match_py_lmdb(tmp_path, seed):
     choices = random.Random(seed)
     with needletail.open(tmp_path / "ours") as ours, lmdb.open(str(tmp_path / "theirs")) as theirs:
         sides = [(txn, txn.cursor()) for txn in (ours.begin(write=True), theirs.begin(write=True))]
+        # A move that fails in an empty database is a documented difference.
+        assert all(cursor.putmulti((b"%d" % number, b"") for number in range(50)) and cursor.first() for _, cursor in sides)
         for step in range(10_000):
-            call = choices.choice(operations), b"%d" % choices.randrange(400), choices.randbytes(choices.choice([0, 9, 300, 5000]))
-            assert apply(*sides[0], *call) == apply(*sides[1], *call), (step, call[:2])
+            # Edits of the cursor's own entry are the most likely to differ.
+            key = choices.random() < 0.2 and sides[1][1].key() or b"%d" % choices.randrange(400)
+            call = choices.choice(operations), key, choices.randbytes(choices.choice([0, 9, 300, 5000]))
+            steps = choices.choices(["next", "prev"], k=choices.choice([0, 0, 1, 2]))
+            assert apply(*sides[0], *call, steps) == apply(*sides[1], *call, steps), (step, call[:2], steps)
         assert list(sides[0][0].cursor()) == list(sides[1][0].cursor())
 
 

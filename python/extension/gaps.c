@@ -1,0 +1,66 @@
+/* Cursors whose entry was deleted by anything but their own delete().
+ *
+ * As in LMDB, the handle moves to the successor at once, and the next step forwards arrives there. So a loop that
+ * renames each key does not meet the new one. A step backwards starts from the deleted key. LMDB's starts from the
+ * successor, and therefore repeats a record that was put back. */
+#include "engine.h"
+
+static int compare(nt_bytes a, nt_bytes b) {
+  int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
+  return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
+}
+
+static bool is_result(int code) { return code == NT_NOT_FOUND || succeeded(code); }
+
+/* The cursor is on a key like the one that was deleted from tree, but may belong to another tree. */
+static bool open_gap(Cursor *cursor, nt_tree *tree) {
+  uint64_t left;
+  int code = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL);
+  if (code != NT_NOT_FOUND) return succeeded(code);
+  if (!succeeded(nt_count(cursor->txn->handle, tree, &left))) return false;
+  /* As in py-lmdb, a loop ends in either direction once the database is empty. No key precedes the empty one. */
+  if (left == 0) {
+    Py_CLEAR(cursor->deleted_key);
+    cursor->last_key.size = 0;
+  }
+  if (!cursor->deleted_key && !(cursor->deleted_key = raw_copy(cursor->last_key))) return false;
+  code = nt_cursor_get(cursor->handle, NT_NEXT, &cursor->last_key, NULL);
+  cursor->on_entry = code == NT_OK;
+  cursor->is_ahead = true;
+  return is_result(code);
+}
+
+bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *except) {
+  for (Link *node = txn->cursors.next; node != &txn->cursors; node = node->next) {
+    Cursor *cursor = LINK_OWNER(Cursor, node);
+    if (cursor != except && cursor->on_entry && compare(cursor->last_key, key) == 0 && !open_gap(cursor, tree))
+      return false;
+  }
+  return true;
+}
+
+/* Whether an entry has been put between the deleted key and the handle, which ends up where it was. */
+static bool find_refill(Cursor *cursor, nt_bytes deleted, bool *found) {
+  nt_bytes previous;
+  int code = nt_cursor_get(cursor->handle, NT_PREV, &previous, NULL);
+  *found = code == NT_OK && compare(previous, deleted) >= 0;
+  return is_result(code) && is_result(nt_cursor_get(cursor->handle, NT_NEXT, NULL, NULL));
+}
+
+bool gap_leave(Cursor *cursor, int *operation) {
+  nt_bytes deleted = {PyBytes_AsString(cursor->deleted_key), (size_t)Py_SIZE(cursor->deleted_key)};
+  bool was_ahead = cursor->is_ahead, is_refilled = false, succeeds = true;
+  cursor->is_ahead = false;
+  if (*operation == NT_PREV) {
+    int code = nt_cursor_get(cursor->handle, NT_SEEK, &deleted, NULL);
+    cursor->on_entry = code == NT_OK;
+    succeeds = is_result(code);
+  } else if (*operation == NT_CURRENT) {
+    succeeds = find_refill(cursor, deleted, &is_refilled);
+  } else if (*operation == NT_NEXT && was_ahead) {
+    *operation = NT_CURRENT;
+  }
+  if (!is_refilled) Py_CLEAR(cursor->deleted_key);
+  if (!succeeds) cursor->on_entry = false;
+  return succeeds;
+}
