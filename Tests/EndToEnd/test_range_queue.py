@@ -107,7 +107,7 @@ def repeating(action: Callable[[], None], pause: float) -> Iterator[None]:
 def holding_slots(node: Node, count: int = SLOTS, token: str = "") -> Iterator[None]:
     """Holds slots with gRPC ranges that are read too slowly to finish. None of them may lose its slot."""
     with ExitStack() as stack:
-        # The server takes no further requests from a connection on which many chunks wait for their windows.
+        # One connection cannot take all slots.
         holders = [stack.enter_context(OverGRPC(node, token)) for _ in range(16)]
         for holder in holders:
             holder.limit_windows(KIB)

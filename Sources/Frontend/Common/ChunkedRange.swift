@@ -31,6 +31,8 @@ final class ChunkedRange {
   /// The size of a `.measured` response, once it is known. The frontend writes it at once, so from then on only the
   /// rest of the message may follow, and an error cannot be reported.
   private(set) var size: Int?
+  /// The range has a slot, but does not begin until its connection's earlier ranges end or the memory budget recovers.
+  var isPostponed = false
   private(set) var progress = ReadProgress()
   /// Set by `prepareChunk`.
   private(set) var nextChunkBytes = ChunkedRange.chunkBytes
@@ -59,7 +61,8 @@ final class ChunkedRange {
     var sample = ReadProgress.Sample(
       isOffering: connection.pointee.backlog > 0, written: written, acknowledged: acknowledged)
     if case .grpc(let session) = connection.pointee.payload, let stream = session.stream(id) {
-      if stream.pointee.heldBytes > 0 { sample.isOffering = true }
+      // A range that is postponed behind unread responses must not keep a slot from others for longer than they do.
+      if stream.pointee.heldBytes > 0 || (isPostponed && session.hasUnreadBytes) { sample.isOffering = true }
       if session.isBlocked(stream) { sample.blockedSince_ms = stream.pointee.active_ms }
     }
     progress.record(sample)

@@ -1,7 +1,8 @@
 // gRPC responses that are too large to build in one piece: a range in one message, a range in many, and a snapshot. A
 // chunk is produced only after flow control has let the previous one through, so a response buffers at most a chunk or
-// two.
+// two. Slots bound the number of such responses, so their unread chunks do not make the connection's other calls wait.
 import NeedletailMVCC
+import NeedletailServices
 import NeedletailTransport
 
 extension GRPCFrontend {
@@ -14,6 +15,7 @@ extension GRPCFrontend {
     let entry = GRPCStream(call.rpc, startedAt_ns: call.startedAt_ns, responses: nil)
     entry.chunks = .range(range)
     entry.own(stream)
+    session.exemptFromCallLimit(stream)
     session.producing += 1
     advance(&calls, session, stream, entry)
   }
@@ -57,7 +59,7 @@ extension GRPCFrontend {
   private mutating func advance(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream
   ) {
-    if case .range(let range) = entry.chunks, range.isWaiting { return }
+    if case .range(let range) = entry.chunks, range.isWaiting || postpone(&calls, session, stream, range) { return }
     while !entry.isFinished, stream.pointee.heldBytes == 0, stream.pointee.flags.isDisjoint(with: [.closed, .ending]) {
       guard session.connection.pointee.hasRoom else { return session.connection.pointee.pauseUntilDrained() }
       switch entry.chunks {
@@ -77,6 +79,18 @@ extension GRPCFrontend {
   }
 
   // MARK: - Ranges
+
+  /// Whether the range must not begin yet. While memory is short, a connection begins only its oldest range. That one
+  /// never waits, because the memory may be held by other clients, or by responses that its client will read later.
+  private func postpone(
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ range: ChunkedRange
+  ) -> Bool {
+    guard !stream.pointee.flags.contains(.begun) else { return false }
+    // A range whose stream has just closed is still among the running ones.
+    func isOpenHere(_ other: ChunkedRange) -> Bool { other.client == range.client && session.stream(other.id) != nil }
+    range.isPostponed = session.exhaustsBudget && calls.ranges.queue.running.first(where: isOpenHere) !== range
+    return range.isPostponed
+  }
 
   /// False if this turn's work produced nothing to send.
   private mutating func advance(
@@ -165,6 +179,18 @@ extension GRPCFrontend {
     }
   }
 
+  /// A download's slot is free once its last part is produced, or when the service drops it, while the stream may still
+  /// hold a part. The exempt streams are therefore counted here.
+  private func exemptSnapshot(_ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    guard !stream.pointee.route.hasBudget else { return }
+    var (next, exempt) = (session.firstOpen, 0)
+    while let other = next {
+      if GRPCRoutes.rpc(other.pointee.route) == .snapshot, other.pointee.route.hasBudget { exempt += 1 }
+      next = session.open(after: other)
+    }
+    if exempt < SnapshotOptions().sessionsMax { session.exemptFromCallLimit(stream) }
+  }
+
   mutating func completeSnapshot(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ reply: UnsafeMutablePointer<Mail>
@@ -175,6 +201,7 @@ extension GRPCFrontend {
       return endStream(&calls, session, stream, entry, error)
     }
     guard session.begin(stream) else { return }
+    exemptSnapshot(session, stream)
     var isHeld = true
     response.forEachPart { part in
       let isMore = session.hold(stream, begins: true) { out in

@@ -199,9 +199,10 @@ extension GRPCFrontend {
     var next = session.firstOpen
     while let stream = next {
       next = session.open(after: stream)
-      guard stream.pointee.flags.isDisjoint(with: [.responded, .ending]) else { continue }
       if stream.pointee.deadline_ns != 0, stream.pointee.deadline_ns <= calls.now_ns {
-        give(&calls, up: stream, StatusError.deadlineExceeded, session)
+        expire(&calls, session, stream)
+      } else if !stream.pointee.flags.isDisjoint(with: [.responded, .ending]) {
+        continue
       } else if stream.pointee.flags.contains(.requiresLeader),
         calls.server.status.isLeaderless.load(ordering: .relaxed),
         let entry = GRPCStream.of(stream), entry.rpc.isStream
@@ -214,6 +215,17 @@ extension GRPCFrontend {
     session.checkTimeouts()
     session.pump()
     settle(&calls, session)
+    // The budget can run out and recover between two of this reactor's checks, which then resumes nothing.
+    if session.firstReady != nil, session.mayServe { session.connection.pointee.scheduleWork() }
+  }
+
+  /// Ends a call at its deadline. Unread bytes would delay the trailers and the connection's other calls, so a stream
+  /// that has some is reset. gRPC clients report that as DeadlineExceeded too.
+  private mutating func expire(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    if stream.pointee.flags.isDisjoint(with: [.responded, .ending]) {
+      give(&calls, up: stream, .deadlineExceeded, session)
+    }
+    if stream.pointee.heldBytes > 0 { session.reset(stream, .cancel) }
   }
 
   private mutating func give(

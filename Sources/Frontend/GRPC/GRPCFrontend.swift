@@ -206,7 +206,11 @@ struct GRPCFrontend: Frontend {
     guard let entry = GRPCStream.removed(from: stream) else { return }
     if entry.chunks != nil { session.producing -= 1 }
     // The slot is kept until now, because it also bounds the last chunk, which may wait for a window.
-    if case .range(let range) = entry.chunks { calls.ranges.remove(range) }
+    if case .range(let range) = entry.chunks {
+      calls.ranges.remove(range)
+      // The connection's next range may wait for this one.
+      if session.producing > 0 { session.connection.pointee.scheduleWork() }
+    }
     finish(&calls, entry, .cancelled, session.connection)
   }
 

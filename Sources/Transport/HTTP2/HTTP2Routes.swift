@@ -64,7 +64,8 @@ package struct HTTP2Route {
   package var number: UInt16 = 0
   /// Whether messages are served as they arrive, instead of when the client ends the request.
   package var isStream = false
-  /// Whether the responder has its own backpressure, and stops sending while the client does not read.
+  /// Whether the responder has its own backpressure, and stops sending while the client does not read. A stream can
+  /// also set this in its own copy of the route.
   package var hasBudget = false
 
   package init() {}

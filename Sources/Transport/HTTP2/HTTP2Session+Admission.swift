@@ -23,6 +23,12 @@ package struct HTTP2Admission {
 extension HTTP2Session {
   private var budget: MemoryBudget { state.pointee.pool.pointee.budget }
 
+  /// The memory of all clients. It includes what this session has taken since its connection was last charged.
+  private var bytesOfAllClients: Int { budget.held - connection.pointee.chargedBytes + bytesInMemory }
+
+  /// Whether the budget is exhausted, or will be once the connection is charged.
+  package var exhaustsBudget: Bool { budget.isExhausted || bytesOfAllClients >= budget.bytesMax }
+
   // MARK: Streams
 
   /// Applies the stream limits to a stream whose headers are complete. Returns false if it rejected the stream.
@@ -35,7 +41,7 @@ extension HTTP2Session {
       HTTP2Admission.streamBytes + stream.pointee.token.count + stream.pointee.path.count + stream.pointee.fields.count
     // Reject the stream if it would take the budget beyond three quarters. Streams are long-lived, so a full budget
     // would keep other clients' requests throttled.
-    guard budget.held - connection.pointee.chargedBytes + bytesInMemory + bytes <= budget.bytesMax / 4 * 3 else {
+    guard bytesOfAllClients + bytes <= budget.bytesMax / 4 * 3 else {
       end(stream, HTTP2Admission.tooManyStreams.code.rawValue, HTTP2Admission.tooManyStreams.message)
       return false
     }

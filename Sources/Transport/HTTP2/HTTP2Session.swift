@@ -195,6 +195,15 @@ package struct HTTP2Session {
     return held < limits.heldBytes && (held < MemoryBudget.allowance || !state.pointee.pool.pointee.budget.isExhausted)
   }
 
+  package var hasUnreadBytes: Bool { state.pointee.heldBytes > 0 }
+
+  /// Keeps the stream's unread bytes from making other calls wait, because a slot bounds them. They still count toward
+  /// the memory budget.
+  package func exemptFromCallLimit(_ stream: HTTP2StreamPointer) {
+    assert(stream.pointee.heldBytes == 0)
+    stream.pointee.route.hasBudget = true
+  }
+
   /// The bytes to charge to the shared memory budget.
   package var bytesInMemory: Int {
     state.pointee.waitingBytes &+ state.pointee.heldBytes &+ state.pointee.admission.overheadBytes
@@ -249,7 +258,11 @@ package struct HTTP2Session {
   /// Returns a closed stream's record to the pool.
   package func release(_ stream: HTTP2StreamPointer) {
     discardInput(stream)
-    count(held: -stream.pointee.heldBytes, stream)
+    if _slowPath(stream.pointee.heldBytes > 0) {
+      count(held: -stream.pointee.heldBytes, stream)
+      // Other calls may wait for these bytes, and the client need not send another frame.
+      connection.pointee.scheduleWork()
+    }
     state.pointee.admission.overheadBytes &-= stream.pointee.overheadBytes
     state.pointee.pool.pointee.giveBack(stream)
   }

@@ -70,7 +70,17 @@ extension ConnectionTable {
       } else {
         connection.pointee.flags.remove([.crowded, .exempt])
         if flags.contains(.crowded) { touch(connection) }
+        resumeWaitingCalls(connection)
       }
     }
+  }
+
+  /// The calls of an HTTP/2 connection wait for memory in its session, which only the handler can serve.
+  private mutating func resumeWaitingCalls(_ connection: ConnectionPointer) {
+    guard case .grpc = connection.pointee.payload, connection.pointee.heldBytes > 0,
+      !connection.pointee.flags.contains(.moving)
+    else { return }
+    connection.pointee.scheduleWork()
+    touch(connection)
   }
 }

@@ -52,6 +52,8 @@ package struct ConnectionTable {
   /// How long the loop may sleep.
   var sleep_ms: Int32 {
     if resumedCount > 0 { return 0 }
+    // A closed connection has freed the budget, and the next batch resumes the calls that waited for it.
+    if _slowPath(isMemoryShort), !group.memory.isExhausted { return 0 }
     let most: Int32 = isStopping ? Sweep.stoppingPeriod_ms : SweepTimer.period_ms
     guard wakeBy_ns != .max else { return most }
     let now = nt_nanoseconds()
@@ -346,7 +348,10 @@ package struct ConnectionTable {
       return
     }
     connection.pointee.flags.remove([.paused, .drainsFully])
-    if !isEnding { resume(connection) }
+    guard !isEnding else { return }
+    // HTTP/2 interleaves calls, so read between the chunks of a long response, which pauses the connection again.
+    if case .grpc = connection.pointee.payload, connection.pointee.input.isEmpty { connection.pointee.scheduleWork() }
+    resume(connection)
   }
 
   // MARK: - All connections

@@ -13,12 +13,12 @@ import hpack
 import pytest
 from harness import wait_for
 from harness.certificates import CA, LOOPBACK
-from harness.grpc import END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Connection, Stream, frame
+from harness.grpc import END_HEADERS, END_STREAM, HEADERS, RST_STREAM, WINDOW, Connection, Stream, frame
 from harness.node import Node
 from harness.testbed import to_json
 from launcher import Launcher
 
-from .calls import call
+from .calls import call, start
 
 HTTP_VERSIONS = {"2": "--http2", "1.1": "--http1.1"}
 
@@ -167,6 +167,27 @@ def test_gateway_watch(curl: Curl) -> None:
         finally:
             watch.kill()
     assert curl.fetch("/health")[0] == 200
+
+
+def test_unread_gateway_responses_delay_no_other_call(node: Node, module_ca: CA) -> None:
+    def post(path: str, **body: Any) -> Stream:
+        fields = [(":method", "POST"), (":scheme", "https"), (":path", f"/v3/{path}"), (":authority", "localhost")]
+        connection.paths = {path: hpack.Encoder().encode(fields)}
+        stream = connection.start(path, end=False)
+        connection.send_data(stream, to_json(body).encode(), end=True)
+        return stream
+
+    with Connection(node.port, context=module_ca.client(), windows=(1_000, WINDOW)) as connection:
+        for number in range(4):
+            call(connection, "KV.Put", key=b"unread/%d" % number, value=bytes(1_400_000))
+        # The harness would parse JSON as gRPC messages.
+        connection.take_data = lambda flags, number, _: flags & END_STREAM and connection.finish(number, 0, "")
+        unread = [post("kv/range", key=b"unread/0"), post("kv/range", key=b"unread/", range_end=b"unread0")]
+        while not all(stream.headers for stream in unread):
+            connection.receive()
+        puts = [post("kv/put", key=b"key"), start(connection, "KV.Put", key=b"key")]
+        connection.wait(puts)
+        assert [(put.headers[":status"], put.code) for put in puts] == [("200", 0)] * 2
 
 
 def test_limit_of_http_requests_is_announced(node: Node, module_ca: CA) -> None:

@@ -78,7 +78,7 @@ class Connection:
     blocks = {}  # header block → fields
     paths = {}
 
-    def __init__(self, port, timeout=60, host="127.0.0.1", context=None, protocols=("h2",)):
+    def __init__(self, port, timeout=60, host="127.0.0.1", context=None, protocols=("h2",), windows=(WINDOW, WINDOW)):
         self.socket = socket.create_connection((host, port), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if context:
@@ -91,9 +91,10 @@ class Connection:
         self.gone = None
         # The server's SETTINGS_MAX_CONCURRENT_STREAMS. `start` does not enforce it.
         self.max_streams = (1 << 32) - 1
-        settings = struct.pack(">HIHIHI", 1, 0, 2, 0, 4, WINDOW)
+        settings = struct.pack(">HIHIHI", 1, 0, 2, 0, 4, windows[0])
         self.output += PREFACE + frame(SETTINGS, 0, 0, settings)
-        self.output += frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW - 65535))
+        if windows[1] > 65535:
+            self.output += frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", windows[1] - 65535))
         # At once, as clients do: a server does not wait for ever to hear what a connection wants to speak.
         self.flush()
 
