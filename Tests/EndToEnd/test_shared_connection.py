@@ -314,3 +314,20 @@ def test_every_call_of_a_random_mix_ends(small_node: Node, seed: int) -> None:
             calls.run_until_ended(calls.small)
             assert memory(small_node) <= MEMORY_MAX
             calls.finish(chance)
+
+
+# The log
+
+
+def test_deadline_during_a_large_response_is_logged_at_debug_level(launcher: Launcher) -> None:
+    node = start_filled(launcher, "--log-level=debug", values=8)
+    # On a slow machine a short deadline expires before the response begins, and nothing is logged.
+    for timeout_ms in (300, 3_000, 30_000):
+        with OverHTTP(node) as client:
+            client.limit_buffer()
+            client.send(RANGE, ALL_VALUES, timeout_ms)
+            wait_for("the request", lambda: client.socket.recv(1))
+            wait_for_in_flight(node)
+        if lines := [line.lower() for line in node.output().splitlines() if "a range response was aborted" in line]:
+            break
+    assert len(lines) == 1 and "debug" in lines[0], lines

@@ -102,7 +102,7 @@ extension Calls {
 
   /// Logs a response that was aborted partway. Aborts that clients cause are logged only at debug level.
   func logAbortedResponse(_ error: StatusError) {
-    let isTheirs = error.code == .cancelled || error.code == .resourceExhausted
+    let isTheirs = [.cancelled, .deadlineExceeded, .resourceExhausted].contains(error.code)
     context.logger.log(level: isTheirs ? .debug : .error, "a range response was aborted", metadata: ["why": "\(error)"])
   }
 }
