@@ -87,6 +87,7 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ error: StatusError?
   ) {
+    let error = error.map(stream.pointee.flags.clientVersion.translate)
     session.end(stream, (error?.code ?? .ok).rawValue, error?.message ?? "")
     finish(&calls, entry, error?.code ?? .ok, session.connection)
   }

@@ -286,6 +286,7 @@ struct GRPCFrontend: Frontend {
   private mutating func fail(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ call: Call, _ error: StatusError
   ) {
+    let error = stream.pointee.flags.clientVersion.translate(error)
     session.end(stream, error.code.rawValue, error.message)
     calls.finish(call, error.code, responseBytes: error.message.utf8.count, session.connection)
   }
@@ -317,7 +318,7 @@ struct GRPCFrontend: Frontend {
   mutating func complete(_ calls: inout Calls, _ connection: ConnectionPointer, _ reply: UnsafeMutablePointer<Mail>) {
     guard let session = session(connection) else { return }
     let address = reply.pointee.address
-    let status = reply.pointee.status
+    var status = reply.pointee.status
     if address.isStreamed {
       if let stream = session.stream(address.stream), let entry = GRPCStream.of(stream) {
         completeStreamed(&calls, session, stream, entry, reply)
@@ -331,7 +332,10 @@ struct GRPCFrontend: Frontend {
         let isSent = session.send(stream, isLast: true) { $0.append(reply.body) }
         if !isSent { session.end(stream, StatusError.outOfMemory.code.rawValue, StatusError.outOfMemory.message) }
       } else {
-        session.end(stream, status, String(decoding: reply.body, as: UTF8.self))
+        // A replica passes on the error of an upstream learner.
+        let error = StatusError(StatusCode(rawValue: status) ?? .unknown, String(decoding: reply.body, as: UTF8.self))
+        status = stream.pointee.flags.clientVersion.translate(error).code.rawValue
+        session.end(stream, status, error.message)
       }
     }
     calls.finish(address, status: status, responseBytes: reply.body.count, connection)

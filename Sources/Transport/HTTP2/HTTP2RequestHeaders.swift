@@ -9,7 +9,7 @@ import NeedletailBytes
 /// The values extracted from a request's headers. Headers that also leave text in the stream are not cached: see
 /// `isPlain`.
 struct HTTP2RequestHeaders {
-  /// Only `isPost`, `isGRPC`, `requiresLeader`, `badTimeout` and `headersTooLarge`.
+  /// Only `isPost`, `isGRPC`, `requiresLeader`, `badTimeout`, `headersTooLarge` and `clientVersion`.
   var flags: HTTP2StreamFlags = []
   var route = HTTP2Route()
   var encoding = HTTP2Encoding.identity

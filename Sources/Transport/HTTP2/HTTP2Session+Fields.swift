@@ -84,6 +84,9 @@ extension HTTP2Session {
     case 5 where name.equals("token"): takeToken(value, stream, isOwn: true)
     case 13 where name.equals("authorization"): takeToken(value, stream, isOwn: false)
     case 18 where name.equals("grpcgateway-accept"): state.pointee.block.head.isForwarded = true
+    case 18 where name.equals("client-api-version"):
+      guard state.pointee.block.head.flags.clientVersion == .unknown else { break }
+      state.pointee.block.head.flags.formUnion(HTTP2StreamFlags(ClientAPIVersion.parse(value)))
     // HTTP/2 forbids these connection-specific fields of HTTP/1.1.
     case 7 where name.equals("upgrade"), 10 where name.equals("connection"), 10 where name.equals("keep-alive"),
       16 where name.equals("proxy-connection"), 17 where name.equals("transfer-encoding"):

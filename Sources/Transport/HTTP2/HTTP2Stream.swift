@@ -47,6 +47,11 @@ package struct HTTP2StreamFlags: OptionSet, Sendable {
   static var awaitsWindow: Self { Self(rawValue: 1 << 18) }
   /// The HTTP response has been sent in full. The stream stays open until the client ends its request.
   static var discardsBody: Self { Self(rawValue: 1 << 19) }
+
+  /// Stored in the four highest bits, so that it is copied from cached headers with the other flags, at no cost.
+  @inlinable package var clientVersion: ClientAPIVersion { ClientAPIVersion(index: Int(rawValue &>> 28)) }
+
+  init(_ version: ClientAPIVersion) { self.init(rawValue: UInt32(version.index) << 28) }
 }
 
 /// The compression of a client's messages.
