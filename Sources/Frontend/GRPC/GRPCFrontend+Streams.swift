@@ -204,11 +204,8 @@ extension GRPCFrontend {
         expire(&calls, session, stream)
       } else if !stream.pointee.flags.isDisjoint(with: [.responded, .ending]) {
         continue
-      } else if stream.pointee.flags.contains(.requiresLeader),
-        calls.server.status.isLeaderless.load(ordering: .relaxed),
-        let entry = GRPCStream.of(stream), entry.rpc.isStream
-      {
-        endStream(&calls, session, stream, entry, .noLeader)
+      } else if endsWithoutLeader(stream), calls.server.status.isLeaderless.load(ordering: .relaxed) {
+        give(&calls, up: stream, .noLeader, session)
       } else if stream.pointee.owner != nil, let entry = GRPCStream.of(stream) {
         show(&calls, status, session, stream, entry)
       }
@@ -218,6 +215,14 @@ extension GRPCFrontend {
     settle(&calls, session)
     // The budget can run out and recover between two of this reactor's checks, which then resumes nothing.
     if session.firstReady != nil, session.mayServe { session.connection.pointee.scheduleWork() }
+  }
+
+  /// A snapshot or RangeStream needs no leader once its request has been served.
+  private func endsWithoutLeader(_ stream: HTTP2StreamPointer) -> Bool {
+    guard stream.pointee.flags.contains(.requiresLeader), let rpc = GRPCRoutes.rpc(stream.pointee.route) else {
+      return false
+    }
+    return rpc.isStream || (rpc.row.form != .unary && !stream.pointee.flags.contains(.served))
   }
 
   /// Ends a call at its deadline. Unread bytes would delay the trailers and the connection's other calls, so a stream

@@ -30,6 +30,7 @@ extension HTTPFrontend {
       return respond(connection, responseOptions, StatusError.requestTooLarge)
     }
     let exchange = HTTPConnection.made(for: connection).begin(route, responseOptions, head, now_ns: calls.now_ns)
+    noteLeaderRequirement(connection, exchange)
     exchange.isPacked = head.isPacked && !exchange.reader.isComplete
     if calls.keepsTokens { exchange.token = Array(head.authorization) }
     if !head.grpcTimeout.isEmpty { setDeadline(&calls, connection, exchange, timeout: head.grpcTimeout) }

@@ -23,14 +23,18 @@ extension HTTPFrontend {
       return calls.finish(call, error.code, responseBytes: 0, connection)
     }
     exchange.phase = .streaming
-    if exchange.requiresLeader {
-      if leaderStreams == nil { leaderStreams = [:] }
-      leaderStreams?[connection.pointee.slot] = connection.pointee.generation
-    }
     let responses =
       exchange.rpc.hasSender ? ResponseStream(address(&calls, connection, exchange, requestBytes: 0)) : nil
     exchange.stream = StreamState(exchange.rpc, startedAt_ns: exchange.startedAt_ns, responses: responses)
     takeMessages(&calls, connection, exchange)
+  }
+
+  /// Call when a request's headers have arrived. A stream requires its leader from then on, also while it waits for a
+  /// permit or for its first message.
+  mutating func noteLeaderRequirement(_ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    guard exchange.requiresLeader, exchange.route.style == .stream else { return }
+    if leaderStreams == nil { leaderStreams = [:] }
+    leaderStreams?[connection.pointee.slot] = connection.pointee.generation
   }
 
   /// If the member has no leader, ends the streams whose clients require one.
@@ -40,9 +44,9 @@ extension HTTPFrontend {
     for (slot, generation) in leaderStreams.take() ?? [:] {
       guard let connection = table.find(slot: slot, generation: generation),
         let exchange = HTTPConnection.of(connection)?.exchange, exchange.requiresLeader,
-        case .streaming = exchange.phase
+        exchange.route.style == .stream
       else { continue }
-      failStream(&calls, connection, exchange, .noLeader)
+      cancel(&calls, connection, exchange, .noLeader)
       table.touch(connection)
     }
   }

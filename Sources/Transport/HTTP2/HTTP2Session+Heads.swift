@@ -165,7 +165,10 @@ extension HTTP2Session {
     {
       return
     }
-    if isEnd { ended(stream) } else if head.flags.contains(.headersTooLarge) { enqueue(stream) }
+    if isEnd { return ended(stream) }
+    guard _slowPath(!head.flags.isDisjoint(with: [.headersTooLarge, .requiresLeader])) else { return }
+    // A stream requires its leader from the headers on, so it opens without waiting for a message.
+    if head.flags.contains(.headersTooLarge) || head.route.isStream { enqueue(stream) }
   }
 }
 

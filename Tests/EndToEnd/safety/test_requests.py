@@ -9,7 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPResponse
 
 import pytest
-from harness.native import OK, Client, message
+from dropin.calls import SCHEMA
+from dropin.wire import Wire
+from harness.grpc import Connection
+from harness.native import OK, UNAVAILABLE, Client, message
 from harness.testbed import STABLE_ELECTION_TIMEOUT, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import Caller
 
@@ -143,6 +146,30 @@ def test_gateway_ends_watch_that_requires_a_leader(testbed: Testbed) -> None:
         leader.write(b"key")
         testbed.heal()
         assert json.loads(plain.readline())["result"]["events"]
+
+
+def test_stream_without_a_message_ends_without_a_leader(testbed: Testbed) -> None:
+    _, follower, _ = testbed.bootstrap(3)
+    paths = [path for path, _, _, directions in SCHEMA.methods.values() if any(directions)]
+    with Connection(follower.port) as connection, contextlib.ExitStack() as stack:
+        requiring = [connection.start(path, end=False, headers=[("hasleader", "true")]) for path in paths]
+        plain = connection.start("/etcdserverpb.Watch/Watch", end=False)
+        connection.flush()
+        sockets = {path: stack.enter_context(Wire(follower)) for path in ("watch", "election/observe", "maintenance/snapshot")}
+        for path, wire in sockets.items():
+            assert wire.handshake(path, Grpc_Metadata_Hasleader="true").status == 101
+        posts = [stack.enter_context(Wire(follower)) for _ in range(2)]
+        for wire, coding in zip(posts, ("", "Content-Encoding: gzip\r\n")):
+            wire.send(f"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: 99\r\nGrpc-Metadata-Hasleader: true\r\n{coding}\r\n")
+
+        testbed.isolate(follower)
+        connection.wait(requiring)
+        assert {(stream.code, stream.message) for stream in requiring} == {(UNAVAILABLE, NO_LEADER)}
+        assert {wire.message()["message"] for wire in sockets.values()} == {NO_LEADER}
+        assert {wire.response().json()["message"] for wire in posts} == {NO_LEADER}
+        late = connection.start("/etcdserverpb.Lease/LeaseKeepAlive", end=False, headers=[("hasleader", "true")])
+        connection.wait([late])
+        assert (late.code, late.message) == (UNAVAILABLE, NO_LEADER) and not plain.done
 
 
 def test_gateway_streams_large_range_after_read_index(testbed: Testbed) -> None:
