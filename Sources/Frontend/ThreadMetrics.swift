@@ -4,15 +4,16 @@ import CNeedletail
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
+import NeedletailTransport
 
 /// Sendable: every word has one writer, and all accesses are relaxed atomics. A trivial handle.
 package struct ThreadMetrics: @unchecked Sendable {
-  /// The layout: started[rpc], handled[rpc][code], histogram[rpc], gRPC message bytes received and sent, gRPC stream
-  /// messages received[rpc] and sent[rpc], and the operations of read-only transactions.
+  /// The layout: started[client version][rpc], handled[rpc][code], histogram[rpc], gRPC message bytes received and sent,
+  /// gRPC stream messages received[rpc] and sent[rpc], and the operations of read-only transactions.
   private let words: UnsafeMutablePointer<UInt64>
   /// gRPC's codes are 0…16.
   static var codeCount: Int { 17 }
-  private static var handledAt: Int { RPC.count }
+  private static var handledAt: Int { ClientAPIVersion.count &* RPC.count }
   private static var handlingAt: Int { handledAt + RPC.count * codeCount }
   private static var messagesAt: Int { handlingAt + RPC.count * LatencyHistogram.wordCount }
   private static var streamedAt: Int { messagesAt + 2 }
@@ -26,7 +27,12 @@ package struct ThreadMetrics: @unchecked Sendable {
   }
 
   @inline(__always)
-  func countStarted(_ rpc: RPC) { nt_counter_add(words + Int(rpc.rawValue), 1) }
+  func countStarted(_ rpc: RPC, by client: ClientAPIVersion) { nt_counter_add(words + startedIndex(rpc, client), 1) }
+
+  @inline(__always)
+  private func startedIndex(_ rpc: RPC, _ client: ClientAPIVersion) -> Int {
+    client.index &* RPC.count &+ Int(rpc.rawValue)
+  }
 
   @inline(__always)
   func countHandled(_ rpc: RPC, _ code: StatusCode) {
@@ -35,7 +41,7 @@ package struct ThreadMetrics: @unchecked Sendable {
 
   @inline(__always)
   private func handledIndex(_ rpc: RPC, _ code: StatusCode) -> Int {
-    RPC.count &+ Int(rpc.rawValue) &* ThreadMetrics.codeCount &+ Int(code.rawValue)
+    ThreadMetrics.handledAt &+ Int(rpc.rawValue) &* ThreadMetrics.codeCount &+ Int(code.rawValue)
   }
 
   package func handling(_ rpc: Int) -> LatencyHistogram { LatencyHistogram(handlingWords(rpc)) }
@@ -46,7 +52,11 @@ package struct ThreadMetrics: @unchecked Sendable {
 
   package var operations: OperationTotals { OperationTotals(words + ThreadMetrics.operationsAt) }
 
-  package func started(_ rpc: RPC) -> UInt64 { nt_counter_read(words + Int(rpc.rawValue)) }
+  package func started(_ rpc: RPC, by client: ClientAPIVersion) -> UInt64 {
+    nt_counter_read(words + startedIndex(rpc, client))
+  }
+
+  package func started(_ rpc: RPC) -> UInt64 { ClientAPIVersion.all.reduce(0) { $0 + started(rpc, by: $1) } }
   package func handled(_ rpc: RPC, _ code: StatusCode) -> UInt64 { nt_counter_read(words + handledIndex(rpc, code)) }
 
   func countMessages(received: Int, sent: Int) {

@@ -4,7 +4,7 @@ import NeedletailTransport
 
 extension Calls {
   @inline(__always)
-  mutating func start(_ rpc: RPC) { chain.started(rpc) }
+  mutating func start(_ rpc: RPC, by client: ClientAPIVersion = .unknown) { chain.started(rpc, by: client) }
 
   @inline(__always)
   mutating func admit(_ call: Call) throws(StatusError) { try chain.admit(call) }

@@ -9,7 +9,7 @@ extension GRPCFrontend {
   func start(_ calls: inout Calls, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
     guard stream.pointee.pendingSince_ns == 0 else { return }
     stream.pointee.pendingSince_ns = calls.now_ns
-    calls.start(rpc)
+    calls.start(rpc, by: stream.pointee.flags.clientVersion)
   }
 
   /// The stream's pending call. From here on, the caller must finish it.

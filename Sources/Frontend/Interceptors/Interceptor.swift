@@ -44,7 +44,7 @@ package struct Outcome {
 }
 
 package protocol Interceptor {
-  mutating func started(_ rpc: RPC)
+  mutating func started(_ rpc: RPC, by client: ClientAPIVersion)
   /// Throws to reject the request before it reaches its handler.
   mutating func admit(_ call: Call) throws(StatusError)
   /// Called once for each request that has started. `connection` is nil if it closed before the response.
@@ -52,6 +52,6 @@ package protocol Interceptor {
 }
 
 extension Interceptor {
-  @inline(__always) package mutating func started(_ rpc: RPC) {}
+  @inline(__always) package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) {}
   @inline(__always) package mutating func admit(_ call: Call) throws(StatusError) {}
 }

@@ -7,10 +7,10 @@ package struct InterceptorChain {
   package var limits: LimitsInterceptor
 
   @inline(__always)
-  package mutating func started(_ rpc: RPC) {
-    metrics.started(rpc)
-    slowRequests.started(rpc)
-    limits.started(rpc)
+  package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) {
+    metrics.started(rpc, by: client)
+    slowRequests.started(rpc, by: client)
+    limits.started(rpc, by: client)
   }
 
   @inline(__always)

@@ -14,7 +14,7 @@ package struct LimitsInterceptor: Interceptor {
   package init(writesMax: Int) { self.writesMax = writesMax }
 
   @inline(__always)
-  package mutating func started(_ rpc: RPC) { if rpc.isWrite { writesInFlight &+= 1 } }
+  package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) { if rpc.isWrite { writesInFlight &+= 1 } }
 
   @inline(__always)
   package mutating func admit(_ call: Call) throws(StatusError) {

@@ -37,7 +37,7 @@ package struct MetricsInterceptor: Interceptor {
   }
 
   @inline(__always)
-  package mutating func started(_ rpc: RPC) { metrics.countStarted(rpc) }
+  package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) { metrics.countStarted(rpc, by: client) }
 
   @inline(__always)
   package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {

@@ -32,9 +32,13 @@ extension Metric {
     },
     Metric("grpc_server_msg_received_total", .counter, "Messages received, by method.") { $0.messages(isSent: false) },
     Metric("grpc_server_msg_sent_total", .counter, "Messages sent, by method.") { $0.messages(isSent: true) },
-    Metric("etcd_server_client_requests_total", .counter, "Requests started, by type: unary or stream.") { page in
-      ["unary", "stream"].map { type in
-        ("client_api_version=\"unknown\",type=\"\(type)\"", .count(page.started(streams: type == "stream")))
+    Metric("etcd_server_client_requests_total", .counter, "Requests started, by type and client version.") { page in
+      ClientAPIVersion.all.flatMap { client in
+        ["unary", "stream"].compactMap { type in
+          let count = page.started(streams: type == "stream", by: client)
+          guard count > 0 || client == .unknown else { return nil }
+          return ("client_api_version=\"\(client.label)\",type=\"\(type)\"", .count(count))
+        }
       }
     },
     Metric("grpc_server_handling_seconds", .histogram, "Latency from request arrival to response.") { page in

@@ -52,10 +52,10 @@ package struct MetricsPage: Sendable {
 
   func handled(_ rpc: RPC, _ code: StatusCode) -> UInt64 { threads.reduce(0) { $0 + $1.handled(rpc, code) } }
 
-  /// The number of started calls, either streaming or unary.
-  func started(streams: Bool) -> UInt64 {
+  /// The number of calls that clients of one version have started, either streaming or unary.
+  func started(streams: Bool, by client: ClientAPIVersion) -> UInt64 {
     RPC.allCases.reduce(0) { sum, rpc in
-      (rpc.row.form == .unary) == streams ? sum : threads.reduce(sum) { $0 + $1.started(rpc) }
+      (rpc.row.form == .unary) == streams ? sum : threads.reduce(sum) { $0 + $1.started(rpc, by: client) }
     }
   }
 

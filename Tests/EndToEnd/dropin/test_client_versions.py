@@ -1,5 +1,7 @@
 """What depends on the etcd release that a gRPC client names in `client-api-version`."""
 
+import re
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -80,3 +82,18 @@ def test_other_protocols_use_failed_precondition(learner: Node, connect: type[Ov
     with connect(learner) as client:
         rejected = client.call("KV.Put", {"key": b"key"})
     assert (rejected.code, rejected.error) == (FAILED_PRECONDITION, NOT_FOR_LEARNERS)
+
+
+def test_requests_are_counted_by_type_and_release(learner: Node) -> None:
+    def counts() -> Counter[tuple[str, str]]:
+        series = re.findall(r'(?m)^etcd_server_client_requests_total{client_api_version="(.*)",type="(.*)"} (\d+)$', learner.page("/metrics"))
+        return Counter({(version, kind): int(count) for version, kind, count in series})
+
+    before = counts()
+    with Client(learner) as client:
+        for version in ["3.5"] * 4 + ["3.6.2", "3.13", "3.14", "4.1", 'x"']:
+            client.status("KV.Range", version)
+        client.status("KV.Put")
+        client.status("Watch.Watch", "3.5")
+    assert counts() - before == {
+        ("3.5", "unary"): 4, ("3.6", "unary"): 1, ("3.13", "unary"): 1, ("later", "unary"): 2, ("unknown", "unary"): 2, ("3.5", "stream"): 1}
