@@ -56,6 +56,13 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaClosesAtGoAway
   case replicaAwaitsSuccessor
   case replicaServesOldCopy
+  case replicaReadsFromCache
+  case replicaSharesCompactionWatch
+  case replicaCopiesAtGap
+  case replicaResumesWithoutProgress
+  case replicaObeysForeignCancellation
+  case replicaAwaitsMergedWatch
+  case replicaTrustsProxyCode
 }
 
 #if Mutants

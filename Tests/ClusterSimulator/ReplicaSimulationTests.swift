@@ -15,6 +15,8 @@ import Testing
       "linearizable read", "watcher canceled as compacted", "installed a base copy", "the upstream denies access",
       "the upstream was restored from a backup", "restore that has caught up", "frozen member", "lagging member",
       "election", "restart of a member", "GOAWAY", "the upstream is slow", "renewal", "restore behind a proxy",
+      "outdated read in the proxy", "watch of one key through the proxy", "watch merged with a current one",
+      "watch merged with a compacted one", "resuming the watch after a gap", "error through the proxy",
     ]
     #expect(expected.filter { counts[$0] == nil } == [])
   }

@@ -39,7 +39,7 @@ struct BaseCopy {
     call =
       switch step {
       case .checking: effects.send(.page, .range, UpstreamRequest.read(at: before), on: connection)
-      case .locating: effects.send(.watch, .watch, UpstreamRequest.watch(from: before, allKeys: false), on: connection)
+      case .locating: effects.locateCompaction(.watch, after: before, on: connection)
       case .paging:
         effects.send(
           .page, .range, UpstreamRequest.range(from: nextKey, limit: limit, revision: revision), on: connection)

@@ -32,7 +32,7 @@ struct CompactionFollower {
     stopCheck(&effects)
     call =
       needsWatch
-      ? effects.send(.compactionWatch, .watch, UpstreamRequest.watch(from: oldest, allKeys: false), on: connection)
+      ? effects.locateCompaction(.compactionWatch, after: oldest, on: connection)
       : effects.send(.compactionRead, .range, UpstreamRequest.read(at: oldest), on: connection)
     (needsWatch, due_ns) = (false, now_ns + Self.interval_ns)
   }

@@ -42,6 +42,8 @@ struct HistoryCheck {
   private let last: UInt64
   private var expected: [ReplicaEntry] = []
   private(set) var hasPassed = true
+  /// The revision that the watch has sent after a gap. The watch is of no further use.
+  private(set) var skippedTo: UInt64?
 
   /// For a watch that repeats no revision.
   init(after last: UInt64) { (self.last, start, next) = (last, last + 1, last + 1) }
@@ -62,15 +64,23 @@ struct HistoryCheck {
     if mutant(.replicaAwaitsCompacted) { hasPassed = false }
   }
 
-  var request: [UInt8] { UpstreamRequest.watch(from: start, allKeys: true) }
+  var request: [UInt8] { UpstreamRequest.watch(from: start) }
 
-  /// Takes a WatchResponse, which holds whole revisions. Returns the entries for the store.
+  /// Whether the watch has sent a revision that the store lacked.
+  var hasAdvanced: Bool { next > last + 1 }
+
+  /// Takes a WatchResponse, which holds whole revisions. Returns the entries for the store, up to a gap. A gap is an
+  /// error unless the watch has advanced, because another watch would then begin and end in the same way.
   mutating func take(_ response: [UInt8]) throws -> [ReplicaEntry] {
     var entries = try response.withUnsafeBytes(ReplicaEntry.revisions)
     var compared = 0
     for (at, entry) in entries.enumerated() {
       guard entry.index == next || (entry.index == next + 1 && next == start && start <= last) else {
-        throw Divergence("the watch sent revision \(entry.index) after \(next - 1)")
+        guard entry.index > next, hasAdvanced || mutant(.replicaResumesWithoutProgress), !mutant(.replicaCopiesAtGap)
+        else { throw Divergence("the watch sent revision \(entry.index) after \(next - 1)") }
+        skippedTo = entry.index
+        entries.removeSubrange(at...)
+        break
       }
       next = entry.index + 1
       if entry.index > last {

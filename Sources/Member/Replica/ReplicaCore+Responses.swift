@@ -55,7 +55,8 @@ extension ReplicaCore {
   ) {
     switch result {
     case .success(let body):
-      switch replication.receive(body, revision: UInt64(header.revision), now_ns: now_ns, &effects) {
+      let revision = UInt64(header.revision)
+      switch replication.receive(body, revision: revision, confirmed: probes.confirmed, now_ns: now_ns, &effects) {
       case .continues: return
       case .needsProbe: return probes.want(at_ns: replication.resumption_ns)
       case .mismatch(let mismatch):

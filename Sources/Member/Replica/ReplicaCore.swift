@@ -11,6 +11,7 @@
 //   7. Reads are granted and writes are forwarded only while a watch is open whose first revisions equal the store's last
 //      (`HistoryCheck`).
 //   8. A replica begins to serve only at a probe's revision or a later one, also after a restart (`acceptIfDurable`).
+//   9. The replica sends nothing that a proxy may respond to from its cache (`UpstreamRequest`).
 import NeedletailMessages
 
 package struct ReplicaCore {
@@ -27,7 +28,7 @@ package struct ReplicaCore {
   var compaction: CompactionFollower
   var forwarded = ForwardedCalls()
   private var renewals = RenewalOrder()
-  var effects = ReplicaEffects()
+  var effects: ReplicaEffects
   var record: ReplicaRecord
   /// The revision of the probe that has accepted the replica, until the record says so.
   var acceptance: (revision: UInt64, hasRequestedCheckpoint: Bool)?
@@ -50,6 +51,7 @@ package struct ReplicaCore {
     (self.clusterID, self.record, self.now_ns, probed_ns) = (clusterID, record, now_ns, now_ns)
     (login, checkpointed) = (options.login, position.applied)
     endpoints = EndpointRotation(options.endpoints, seed: seed)
+    effects = ReplicaEffects(seed: seed)
     probes = Probes(confirmed: position.applied)
     // A crash can come between the base copy that follows a restore and the update of the record. An equal revision
     // proves nothing, because it may be the old history's.
@@ -84,7 +86,8 @@ package struct ReplicaCore {
     case .heard(let id):
       link?.heard(id, now_ns: now_ns)
       failover.heard(id, now_ns: now_ns)
-    case .response(let call, let result): if knows(call.connection) { receive(call, result) }
+    case .response(let call, let result):
+      if knows(call.connection) { receive(call, result.mapError(\.withOriginalCode)) }
     case .request(var request):
       renewals.admit(&request)
       forwarded.add(request, &effects)

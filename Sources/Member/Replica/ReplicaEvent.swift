@@ -142,6 +142,10 @@ struct ReplicaEffects {
   var list: [ReplicaEffect] = []
   private(set) var lastCall: UInt64 = 0
   private var lastConnection: UInt64 = 0
+  private let seed: UInt64
+
+  /// `seed` is random.
+  init(seed: UInt64) { self.seed = seed }
 
   mutating func append(_ effect: ReplicaEffect) { list.append(effect) }
 
@@ -159,6 +163,15 @@ struct ReplicaEffects {
     let call = UpstreamCall(kind: kind, number: lastCall, connection: connection)
     list.append(.send(call, rpc, body))
     return call
+  }
+
+  /// Sends a watch that the upstream cancels if it has compacted `revision`. No other watch has its key: etcd's gRPC proxy
+  /// would attach it to that one, even to one that is canceled already, and the upstream would never see it.
+  mutating func locateCompaction(
+    _ kind: UpstreamCall.Kind, after revision: UInt64, on connection: UpstreamConnectionID
+  ) -> UpstreamCall {
+    let name = mutant(.replicaSharesCompactionWatch) ? "" : "needletail/\(hex(seed))/\(lastCall)"
+    return send(kind, .watch, UpstreamRequest.watch([0] + Array(name.utf8), from: revision), on: connection)
   }
 
   mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {

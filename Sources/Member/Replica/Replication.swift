@@ -15,6 +15,9 @@ struct Replication {
     var check: HistoryCheck
     /// The revision of the member that serves the watch. Nil until it has responded.
     var memberRevision: UInt64?
+    let begun_ns: UInt64
+    /// Its first new revision came so soon that the upstream cannot need long to read the backlog.
+    var wasPrompt = false
   }
 
   private enum Phase {
@@ -34,6 +37,7 @@ struct Replication {
   private static let restored = Phase.stale(why: "the upstream was restored")
   /// etcd sends this many revisions in one response. It is silent for longer while it reads a longer backlog.
   private static let promptBacklog: UInt64 = 1_000
+  private static let cancellationPause_ns = 200 * ReplicaTime.millisecond
 
   private let options: ReplicaOptions
   private var phase: Phase
@@ -99,10 +103,12 @@ struct Replication {
     }
   }
 
-  /// Whether a silent watch suggests a frozen member. If a failover at this revision has not helped, it does not.
+  /// Whether a silent watch suggests a frozen member, or a proxy that has dropped the rest of the backlog. If a failover
+  /// at this revision has not helped, it does not.
   func expectsPromptEvents(confirmed: UInt64) -> Bool {
-    guard case .watching = phase else { return false }
-    return confirmed <= backlog.received + Self.promptBacklog && failedOverAt != backlog.handed
+    guard case .watching(let watch) = phase, failedOverAt != backlog.handed else { return false }
+    if watch.wasPrompt, watch.memberRevision ?? 0 > backlog.received, !mutant(.replicaAwaitsMergedWatch) { return true }
+    return confirmed <= backlog.received + Self.promptBacklog
   }
 
   /// The comparison for a new watch. Nil if the store cannot be continued.
@@ -125,8 +131,9 @@ struct Replication {
     case .idle where hasReconnected && behind > options.backlogMax: why = "the replica is \(behind) revisions behind"
     case .idle:
       let check = HistoryCheck(backlog.history, last: backlog.handed, compacted: max(compacted, upstreamCompacted))
-      return watch(check, on: connection, &effects)
-    case .atUpstreamBase where behind == 0: return watch(HistoryCheck(after: backlog.handed), on: connection, &effects)
+      return watch(check, on: connection, now_ns: now_ns, &effects)
+    case .atUpstreamBase where behind == 0:
+      return watch(HistoryCheck(after: backlog.handed), on: connection, now_ns: now_ns, &effects)
     case .atUpstreamBase: why = "the upstream has compacted revision \(backlog.handed)"
     case .stale(let reason): why = reason
     case .watching, .copying, .installing: return
@@ -150,10 +157,10 @@ struct Replication {
   }
 
   private mutating func watch(
-    _ check: HistoryCheck, on connection: UpstreamConnectionID, _ effects: inout ReplicaEffects
+    _ check: HistoryCheck, on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects
   ) {
     let call = effects.send(.watch, .watch, check.request, on: connection)
-    (phase, hasReconnected) = (.watching(Watch(call: call, check: check)), false)
+    (phase, hasReconnected) = (.watching(Watch(call: call, check: check, begun_ns: now_ns)), false)
   }
 
   // MARK: Stopping
@@ -215,11 +222,13 @@ struct Replication {
   // MARK: Responses
 
   /// Takes a response to the awaited call. `revision` is that of its header.
-  mutating func receive(_ body: [UInt8], revision: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects) -> Outcome {
+  mutating func receive(
+    _ body: [UInt8], revision: UInt64, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) -> Outcome {
     do {
       if case .watching(var watch) = phase {
         watch.memberRevision = revision
-        return try receive(watched: body, watch, now_ns: now_ns, &effects)
+        return try receive(watched: body, watch, confirmed: confirmed, now_ns: now_ns, &effects)
       }
       guard case .copying(var copy) = phase else { return .continues }
       try copy.receive(body, now_ns: now_ns, &effects)
@@ -234,25 +243,46 @@ struct Replication {
   }
 
   private mutating func receive(
-    watched body: [UInt8], _ watch: Watch, now_ns: UInt64, _ effects: inout ReplicaEffects
+    watched body: [UInt8], _ watch: Watch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
   ) throws -> Outcome {
     let outcome = try WatchOutcome(body)
     if outcome.compactRevision != 0 {
-      restart(phase(afterCompactionAt: outcome.compactRevision, next: watch.check.next), &effects)
+      // etcd's gRPC proxy passes on the cancellation of another client's watch, if it has merged the two. Until all its
+      // clients have left that watch, it attaches new ones to it.
+      let isForeign =
+        outcome.compactRevision < watch.check.next && watch.check.hasAdvanced
+        && !mutant(.replicaObeysForeignCancellation)
+      if isForeign { backlog.hand(through: confirmed, &effects) }
+      let next = phase(afterCompactionAt: outcome.compactRevision, next: isForeign ? 0 : watch.check.next)
+      restart(next, at_ns: isForeign ? now_ns + Self.cancellationPause_ns : 0, &effects)
     } else if outcome.isCanceled {
       effects.log(.warning, "the upstream has canceled the watch", ["why": outcome.reason])
-      restart(.idle, at_ns: now_ns + 200 * ReplicaTime.millisecond, &effects)
+      restart(.idle, at_ns: now_ns + Self.cancellationPause_ns, &effects)
     } else {
       guard !outcome.isFragment else { throw Divergence("the watch sent a part of a revision") }
-      var watch = watch
-      backlog.receive(try watch.check.take(body))
-      phase = .watching(watch)
-      return .continues
+      return try receive(events: body, watch, confirmed: confirmed, now_ns: now_ns, &effects)
     }
     return .needsProbe
   }
 
-  /// The watch was canceled as compacted while it awaited revision `next`.
+  /// etcd's gRPC proxy merges a watch with a current one after its first events, and drops the rest of its backlog. The
+  /// next watch is compared like any other, because a restore can cause a gap too.
+  private mutating func receive(
+    events body: [UInt8], _ watch: Watch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) throws -> Outcome {
+    var watch = watch
+    backlog.receive(try watch.check.take(body))
+    if watch.check.hasAdvanced, now_ns < watch.begun_ns + ReplicaTime.patience.lowerBound / 2 { watch.wasPrompt = true }
+    phase = .watching(watch)
+    guard let skippedTo = watch.check.skippedTo else { return .continues }
+    effects.log(.info, "resuming the watch after a gap", ["expected": "\(watch.check.next)", "got": "\(skippedTo)"])
+    // A restart drops what is not handed, so the next watch would make no progress.
+    backlog.hand(through: confirmed, &effects)
+    restart(.idle, &effects)
+    return .needsProbe
+  }
+
+  /// A watch was canceled as compacted while it awaited revision `next`, which is 0 for another client's watch.
   private mutating func phase(afterCompactionAt compacted: UInt64, next: UInt64) -> Phase {
     // No compaction explains this. A replica cancels all watches after a base copy, even at an equal revision.
     guard compacted > next else { return .stale(why: "the upstream has replaced its history") }

@@ -1,4 +1,6 @@
 // The requests that a replica makes for itself, and what it needs to know of the responses.
+//
+// No read is serializable. etcd's gRPC proxy responds to such a read from a cache that never expires.
 import NeedletailMVCC
 import NeedletailMessages
 
@@ -15,14 +17,17 @@ package enum UpstreamRequest {
     field(1, key) + field(2, [0]) + field(3, UInt64(limit)) + field(4, revision)
   }
 
-  /// A serializable Range of one key, without its value.
-  static func read(at revision: UInt64) -> [UInt8] { field(1, [0]) + field(4, revision) + field(7, 1) + field(9, 1) }
+  /// A linearizable Range of one key, without its value.
+  static func read(at revision: UInt64) -> [UInt8] {
+    field(1, [0]) + field(4, revision) + field(7, mutant(.replicaReadsFromCache) ? 1 : 0) + field(9, 1)
+  }
 
   /// Without progress notifications, which older releases of etcd send early, and without fragments, which cost etcd
   /// time that is quadratic in their events.
-  static func watch(from revision: UInt64, allKeys: Bool) -> [UInt8] {
-    field(1, field(1, [0]) + (allKeys ? field(2, [0]) : []) + field(3, revision))
-  }
+  static func watch(from revision: UInt64) -> [UInt8] { field(1, field(1, [0]) + field(2, [0]) + field(3, revision)) }
+
+  /// A watch whose only purpose is to be canceled with the compacted revision.
+  static func watch(_ key: [UInt8], from revision: UInt64) -> [UInt8] { field(1, field(1, key) + field(3, revision)) }
 
   private static func field(_ number: Int, _ value: [UInt8]) -> [UInt8] {
     ProtoWriter.bytes(ProtoWriter.size(bytes: value.count)) { $0.field(number, value) }
@@ -85,6 +90,18 @@ struct PageSummary {
 }
 
 extension StatusError {
+  /// The upstream's errors on which a replica acts.
+  private static let understood: [StatusError] = [
+    .compacted, .noSpace, .permissionDenied, .invalidAuthToken, .oldAuthRevision, .emptyUserName, .userNotFound,
+    .authenticationFailed, .authenticationNotEnabled,
+  ]
+
+  /// etcd's gRPC proxy passes on the errors of KV calls with the code `Unknown`, so only their messages identify them.
+  package var withOriginalCode: StatusError {
+    guard code == .unknown, !mutant(.replicaTrustsProxyCode) else { return self }
+    return Self.understood.first { $0.message == message } ?? self
+  }
+
   /// The upstream has executed nothing, and a new login may help.
   var isAboutToken: Bool { self == .invalidAuthToken || self == .oldAuthRevision || self == .emptyUserName }
 

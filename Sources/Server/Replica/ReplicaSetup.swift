@@ -62,7 +62,7 @@ package struct ReplicaSetup: Sendable {
       func call(_ method: Method, _ request: [UInt8]) throws -> UnsafeRawBufferPointer {
         _ = request.withUnsafeBytes { connection.submit(method, encoded: $0) }
         let response = try connection.receive(deadline: deadline)
-        if let error = response.error { throw error }
+        if let error = response.error { throw error.withOriginalCode }
         return response.body
       }
       if let login = options.login {

@@ -249,3 +249,13 @@ def test_client_certificate_forbids_a_plaintext_listener(launcher: Launcher) -> 
     replica.settings["listen-client-urls"] += f",http://{HOST}:{launcher.ports.reserve()}"
     replica.start(*pair.flags(), f"--trusted-ca-file={ca.certificate}", "--client-cert-auth", *pair.flags("replica-"))
     assert replica.wait(TIMEOUT) == 1 and "TLS on every client URL" in replica.output()
+
+
+def test_revocation_behind_etcds_grpc_proxy(testbed: ReplicaTestbed, needletail: Node) -> None:
+    """The proxy drops the error's code. A replica that saw only an outage would keep serving serializable reads."""
+    enable_auth(needletail)
+    replica = testbed.plan_replica(0, "service").replicate(testbed.etcd_proxy(needletail)).start()
+    token = replica.login("service")
+    assert replica.read(KEY, token) == b"old"
+    needletail.retry("auth/user/revoke", {"name": "service", "role": "service"}, needletail.login("root"), done="not granted")
+    wait_for("the denial", lambda: replica.read_local(KEY, token).error == DENIED)

@@ -58,7 +58,7 @@ def with_field(number: int, value: bytes) -> Fault:
 
 
 WATCH_FAULTS: dict[str, tuple[Fault, str, str]] = {
-    "gap": (lambda _: b"", COPYING, "sent revision 5 after 3"),
+    "gap": (lambda _: b"", "resuming the watch after a gap", "expected"),
     "old-revision": (wrong_event(mod_revision=2), COPYING, "sent revision 2 after 3"),
     "skipped-version": (wrong_event(version=3), COPYING, "does not follow"),
     "deletion-of-a-missing-key": (wrong_event(DELETE, key=b"missing"), COPYING, "does not exist"),
@@ -83,6 +83,23 @@ def test_watch_response(testbed: ReplicaTestbed, mock: MockUpstream, replica: Re
         assert (watch.to_end(), watch.compact_revision) == ([], mock.revision + 1)
     else:
         assert watch.through(mock.revision) == mock.events[-2:]
+
+
+def test_gap_that_the_next_watch_has_too_causes_a_copy(testbed: ReplicaTestbed, mock: MockUpstream, replica: Replica) -> None:
+    def omit_revision(response: Message) -> bytes:
+        events = [event for event in response["events"] if event["kv"]["mod_revision"] != 4]
+        if response["events"][0]["kv"]["mod_revision"] >= 4:
+            mock.faults["Watch"] = omit_revision
+        return encode("Watch", response | {"events": events})
+
+    watch = testbed.watch(replica)
+    with mock.lock:
+        mock.faults["Watch"] = omit_revision
+        mock.put(KEY, b"new")
+        mock.put(b"last", b"1")
+    replica.wait_for_log(COPYING, "sent revision 5 after 3")
+    assert_recovers(replica, mock)
+    assert (watch.to_end(), watch.compact_revision) == ([], mock.revision + 1)
 
 
 def test_stored_revision_differs_after_a_reconnection(mock: MockUpstream, replica: Replica) -> None:

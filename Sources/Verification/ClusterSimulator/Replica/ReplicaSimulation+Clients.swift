@@ -28,6 +28,8 @@ struct ReplicaClients {
   var awaitsCopy = false
   /// The puts that a member did not execute at once. They alone may fail in a routine run.
   var delayed = Set<[UInt8]>()
+  /// A compaction through the replica would hide that it has missed an earlier one, so they end with the faults.
+  var compacts = true
   /// A failed check of an effect, which could not throw.
   var violation: String?
 
@@ -49,7 +51,7 @@ extension ReplicaSimulation {
       _ = process.status.reads.want(ticket)
       return clients.reads.append((ticket, call))
     }
-    let value = random.chance(perMille: 30) ? nil : upstream.newValue()
+    let value = random.chance(perMille: 30) && clients.compacts ? nil : upstream.newValue()
     if value == nil, isRoutine { call.revision = process.status.applied.load(ordering: .relaxed) }
     let key = randomKey()
     let body =

@@ -158,5 +158,6 @@ extension ReplicaSimulation {
   func heal() {
     note("healing")
     (isHostile, upstream.isReachable, upstream.isRevoked) = (false, true, false)
+    clients.compacts = false
   }
 }

@@ -96,7 +96,7 @@ extension ReplicaSimulation {
         let result = try body.withUnsafeBytes { try simulation.execute(call, rpc, $0, token: token, on: connection) }
         guard rpc != .watch else { return simulation.finish(call, result, on: connection) }
         // The upstream executes calls concurrently, so their responses overtake each other.
-        simulation.after(simulation.delay_ns()) { $0.finish(call, result, on: connection) }
+        simulation.after(simulation.delay_ns()) { $0.finish(call, $0.passThroughProxy(rpc, result), on: connection) }
       }
     }
   }
@@ -138,7 +138,7 @@ extension ReplicaSimulation {
           through: min(watch.next + random.next() % 5, upstream.revision(of: member)))
         {
           respond(on: connection, .response(watch.call, .success(response.encoded())))
-          if response.canceled { return nil }
+          guard !response.canceled, mergeInProxy(watch.call, next: &watch.next, on: connection) else { return nil }
         }
         return watch
       }
@@ -167,7 +167,7 @@ extension ReplicaSimulation {
   }
 
   private func range(_ call: UpstreamCall, _ request: RangeRequestView) -> Result<[UInt8], StatusError> {
-    let result = upstream.current.range(request)
+    let result = readThroughProxy(request, upstream.current.range(request))
     guard call.kind == .page, !request.countOnly,
       let page = try? result.get().withUnsafeBytes({ try RangeResponse($0) })
     else {
@@ -186,7 +186,7 @@ extension ReplicaSimulation {
       upstream.probed = max(upstream.probed, upstream.current.revision)
       upstream.lowestProbed = min(upstream.lowestProbed, upstream.current.revision)
     case .watch:
-      guard case .create(let request) = try WatchRequestView(body) else { break }
+      guard case .create(let request) = try WatchRequestView(body), !joinsWatchInProxy(request) else { break }
       connection.watches.append((call, UInt64(request.startRevision), UInt64(request.startRevision)))
     case .put:
       let request = try PutRequestView(body)
@@ -204,6 +204,7 @@ extension ReplicaSimulation {
       guard revision <= upstream.current.revision else { return .futureRevision }
       guard revision > upstream.current.compacted else { return .compacted }
       upstream.compact(to: revision)
+      if let known = proxy?.compacted { proxy?.compacted = max(known, Int64(revision)) }
     default: break
     }
     return nil

@@ -28,6 +28,8 @@ package final class ReplicaSimulation {
   var network = UpstreamNetwork()
   var pending: [ReplicaEvent] = []
   var upstream = SimulatedUpstream()
+  /// Nil unless all calls pass through etcd's gRPC proxy.
+  var proxy: SimulatedProxy?
   var clients = ReplicaClients()
   let isRoutine: Bool
   /// Small faults occur at random. They end with the healing.
@@ -42,13 +44,15 @@ package final class ReplicaSimulation {
     isHostile = !isRoutine
     if random.chance(perMille: 500) { options.login = ReplicaOptions.Login(name: "user", password: "password") }
     network = UpstreamNetwork(isRoutine: isRoutine, using: &random)
+    if network.isBalanced, random.chance(perMille: 700) { proxy = SimulatedProxy() }
     options.endpoints = network.urls.map { "\($0)" }
     options.unpublishedBytesMax = random.pick([600, 64 << 20])
     options.backlogMax = isRoutine ? 100_000 : random.pick([20, 100_000])
     options.firstHistory = random.pick([0, 5, 1_000])
   }
 
-  /// Runs with faults for 40 virtual seconds. The replica must then catch up, and respond to every request.
+  /// Runs with faults for 40 virtual seconds. The replica must then catch up, respond to every request, and follow the
+  /// last compaction.
   package func run() throws {
     for _ in 0..<random.below(20) { writeDirectly() }
     upstream.compact(to: random.next() % 20)
@@ -69,7 +73,14 @@ package final class ReplicaSimulation {
       $0.clients.hasSettled(since_ns: healed_ns) || $0.queue.now_ns > healed_ns + 120_000 * Self.millisecond
     })
     try check(clients.hasSettled(since_ns: healed_ns), "the replica did not recover from the faults")
+    let recovered_ns = queue.now_ns
+    try advance(until: { $0.hasFollowedCompaction || $0.queue.now_ns > recovered_ns + 30_000 * Self.millisecond })
+    try check(hasFollowedCompaction, "the replica did not follow the compaction at \(upstream.current.compacted)")
     (queue, process) = (EventQueue(), nil)
+  }
+
+  private var hasFollowedCompaction: Bool {
+    (try? process?.publisher.applier.replicaPosition().compacted) ?? 0 >= upstream.current.compacted
   }
 
   private func advance(until isOver: (ReplicaSimulation) -> Bool) throws {
