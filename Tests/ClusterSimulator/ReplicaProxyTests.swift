@@ -100,6 +100,17 @@ private struct Follower {
     #expect(StatusError(.unknown, StatusError.notProcessed.message).withOriginalCode.code == .unknown)
   }
 
+  /// A base copy continues on the successor, and would mix two histories if a restore fell into the gap.
+  @Test func theSuccessorOfADrainingConnectionHasOneSecondForAProbe() {
+    var effects = ReplicaEffects(seed: 1)
+    var link = UpstreamLink(to: UpstreamEndpoint(), nil, now_ns: 0, &effects)
+    let draining = link.connection(.events)
+    link.served(effects.send(.page, .range, [], on: draining), isCopying: true)
+    let isReplaced = link.replace(draining, now_ns: 0, &effects)
+    #expect(isReplaced && link.timeout(now_ns: ReplicaTime.second - 1) == nil)
+    #expect(link.timeout(now_ns: ReplicaTime.second)?.connection == link.connection(.events))
+  }
+
   @Test(arguments: [[[11, 12], [30]], [[11, 12, 30]]])
   func aWatchThatHasAdvancedResumesAfterAGap(responses: [[Int]]) throws {
     var follower = try Follower()
