@@ -15,6 +15,7 @@ extension StoreWriter {
     guard ttl <= StoreWriter.leaseTTLMax else { throw .leaseTTLTooLarge }
     guard try lease(batch, id) == nil else { throw .leaseExists }
     try putLease(batch, id, LeaseRecord(ttl: ttl))
+    hasGrown = true
     let start = out.reserve(ResponseHeaderEncoder.maxSize + 22)
     var at = store.header.write(start, revision: revision, term: term)
     at = writeVarint(UInt64(bitPattern: id), writeByte(2 << 3, at))

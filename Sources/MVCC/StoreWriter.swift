@@ -78,6 +78,8 @@ package final class StoreWriter {
   @exclusivity(unchecked) package internal(set) var counts = OperationCounts()
   /// The rows that the batch has added to the `log` tree.
   @exclusivity(unchecked) package internal(set) var addedRows = 0
+  /// Whether a put, a lease grant or a write of a v2 key has been executed since the last call of `takeGrowth`.
+  @exclusivity(unchecked) var hasGrown = false
   /// Versions of keys that the last call of `removeCompacted` removed. A deletion is a version too.
   @exclusivity(unchecked) package internal(set) var removedVersions: UInt64 = 0
 
@@ -105,7 +107,7 @@ package final class StoreWriter {
     sub = 0
     if hasV2Events { v2Events.removeAll(keepingCapacity: true) }
     counts = OperationCounts()
-    addedRows = 0
+    (addedRows, hasGrown) = (0, false)
     // One deletion may have grown the buffer a thousand times larger than other commands need.
     if previous.capacity > StoreWriter.keptBytes { previous.free() }
     try loadAlarms(batch)
@@ -115,6 +117,7 @@ package final class StoreWriter {
 
   @inline(never) package func setNextCommand(rules: CommandRules) { self.rules = rules }
   @inline(never) package func setNextCommand(needsResponse: Bool) { self.needsResponse = needsResponse }
+  @inline(never) package func takeGrowth() -> Bool { exchange(&hasGrown, with: false) }
   @inline(never) package func totals() -> (revision: UInt64, counts: OperationCounts) { (revision, counts) }
 
   /// Stores the new revision and the applied index and term. Must be the last call for every batch.
@@ -200,6 +203,7 @@ package final class StoreWriter {
       createRevision: old?.createRevision ?? main, modRevision: main, version: version + 1,
       value: command.ignoreValue ? old?.value ?? command.value : command.value,
       lease: command.ignoreLease ? old?.lease ?? 0 : UInt64(bitPattern: command.lease))
+    hasGrown = true
     counts.puts &+= 1
     counts.putBytes &+= UInt64(command.key.count + fields.value.count)
     if command.prevKV || command.ignoreValue || command.ignoreLease { counts.ranges &+= 1 }

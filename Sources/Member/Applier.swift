@@ -50,6 +50,8 @@ package final class Applier {
   @exclusivity(unchecked) package private(set) var hasCompacted = false
   /// Whether the last commit contained an alarm command.
   @exclusivity(unchecked) package private(set) var hasChangedAlarms = false
+  /// The last write of the last commit that needed space. 0 if there is none, or if an alarm command followed it.
+  @exclusivity(unchecked) package private(set) var growthIndex: UInt64 = 0
   /// The members as of the last commit.
   @exclusivity(unchecked) package private(set) var members: MemberTable
   /// The members before the current commit. Set only if the commit contains a command that concerns them.
@@ -113,7 +115,7 @@ package final class Applier {
     replies.removeAll(keepingCapacity: true)
     outcomes.removeAll(keepingCapacity: true)
     hasCompacted = false
-    hasChangedAlarms = false
+    (hasChangedAlarms, growthIndex) = (false, 0)
     if !leaseEvents.isEmpty { leaseEvents = [] }
     if !logins.isEmpty { logins = [] }
     if !memberChanges.isEmpty { memberChanges = [] }
@@ -320,7 +322,7 @@ package final class Applier {
       if rights != nil { try authorize(command, batch) }
       if command.tag.concernsMembers { return changeMembers(command, entry) }
       if command.tag.concernsUsers { return try changeUsers(command, entry, batch) }
-      if command.tag == .alarm || command.tag == .noSpace { hasChangedAlarms = true }
+      if command.tag == .alarm || command.tag == .noSpace { (hasChangedAlarms, growthIndex) = (true, 0) }
       try command.apply(writer, batch, term: entry.pointee.term, into: &responses)
       physicalRevision = command.physicalRevision
       if command.tag == .compact { hasCompacted = true }
@@ -336,6 +338,7 @@ package final class Applier {
       responses.append(error.message)
       status = error.code
     }
+    if writer.takeGrowth() { growthIndex = entry.pointee.index }
     reply(to: entry, status, from: mark, physicalRevision)
   }
 

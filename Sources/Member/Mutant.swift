@@ -11,6 +11,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case refusalEndsCommit
   case quotaWhenApplied
   case admitsBeyondQuota
+  case laggingMemberRaisesAlarm
   case proposalsOfOtherTerms
   case installWithoutLogBegin
   case membersWithoutConfig

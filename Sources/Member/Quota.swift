@@ -5,7 +5,7 @@
 // log, and fails with it. Until the alarm is disarmed, every member rejects the same requests.
 //
 // Many requests may be in flight that would each fit alone. So each claims its estimated cost, from admission until its
-// commit shows the real cost or it is rejected.
+// commit shows the real cost or it is rejected. `QuotaAlarm` covers the writes that other members admit.
 import NeedletailMVCC
 import Synchronization
 

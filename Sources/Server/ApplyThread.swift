@@ -35,7 +35,6 @@ final class ApplyThread: Service, @unchecked Sendable {
   let publisher: CommitPublisher
   private let sink: Replies
   @exclusivity(unchecked) private var responses: [Applier.Response] = []
-  private let quota: Quota
   let feed: EventFeed
   /// Nil if the v2 API is disabled.
   let v2: V2Service?
@@ -55,10 +54,7 @@ final class ApplyThread: Service, @unchecked Sendable {
   /// The thread is idle, and touches no state until it receives work.
   private var isIdle = false
   private var thread: Thread?
-  private var isRemoving: Bool {
-    get { status.isRemoving.load(ordering: .relaxed) }
-    set { status.isRemoving.store(newValue, ordering: .releasing) }
-  }
+  private var isRemoving: Bool { status.isRemoving.load(ordering: .relaxed) }
   /// Whether rows were removed since removal last requested a checkpoint.
   private var hasRemoved = false
   @exclusivity(unchecked) private var removal: RemovalPace
@@ -77,12 +73,12 @@ final class ApplyThread: Service, @unchecked Sendable {
     options: ApplyOptions
   ) {
     (applier, inbox) = (recovered.applier, recovered.rest)
-    (status, sink, quota, self.failure, logger) = (context.status, context.sink, context.quota, failure, context.logger)
+    (status, sink, self.failure, logger) = (context.status, context.sink, failure, context.logger)
     (self.checkpoints, self.feed, self.v2, self.options) = (checkpoints, feed, v2, options)
     removal = RemovalPace(rowsMax: options.removalRows)
     isReplica = recovered.store.isReplica
     timeout = RequestTimeout(status, sink: sink)
-    publisher = CommitPublisher(applier, context.inbox, quota) { context.logger.log($0) }
+    publisher = CommitPublisher(applier, context.inbox, context.quota) { context.logger.log($0) }
   }
 
   func start() throws(ThreadError) {
@@ -220,10 +216,9 @@ final class ApplyThread: Service, @unchecked Sendable {
       return true
     }
     do {
-      isRemoving = try applier.removeCompacted(rowsMax: removal.rows)
+      publisher.publishRemoval(isFinished: try !applier.removeCompacted(rowsMax: removal.rows))
       hasRemoved = hasRemoved || isRemoving
       recordRemoval(begun_ns: begun)
-      quota.settle(0, used: applier.bytesInUse)
       checkpoints.applied(entries: 0, bytes: applier.takeAppliedBytes())
       removal.noteStep(begun_ns: begun, ended_ns: monotonicNanoseconds())
       if !isRemoving { endRemoval() }
@@ -259,7 +254,7 @@ final class ApplyThread: Service, @unchecked Sendable {
   /// Releases all that waits for the removal: physical compactions, defragmentation and the NOSPACE alarm.
   private func abandonRemoval(_ error: StatusError) {
     (removalFailure, compactionBegun_ns) = (error, nil)
-    isRemoving = false
+    publisher.publishRemoval(isFinished: true)
     physicalCompactions.rejectAll(error, sink)
     endRemoval()
   }

@@ -379,8 +379,10 @@ def upkeep(report: Report, programs: Programs, folder: str) -> None:
     report.check(refused and refused.text == "etcdserver: mvcc: database space exceeded", "the quota ends a follower's puts", refused)
     told = [refusal(member, "KV.Put", key=b"a", value=b"b")[1] for member in cluster.members]
     report.check(set(told) == {"etcdserver: mvcc: database space exceeded"}, "then all members refuse them", told)
+    # If the last accepted put split a page and so passed the quota, each member may have raised its own alarm.
+    eventually(lambda: len({str(ask(member, "Maintenance.Alarm").get("alarms")) for member in cluster.members}) == 1)
     alarms = [ask(member, "Maintenance.Alarm").get("alarms") for member in cluster.members]
-    report.check(len(alarms[0] or []) == 1 and alarms.count(alarms[0]) == 3, "and all show whose alarm it is", alarms)
+    report.check(alarms[0] and alarms.count(alarms[0]) == 3, "and all show whose alarm it is", alarms)
     ask(leader, "KV.DeleteRange", key=b"large/", range_end=b"large0")
     revision = ask(leader, "KV.Range", key=b"a")["header"]["revision"]
     refusal(others[1], "KV.Compact", revision=revision, physical=True)

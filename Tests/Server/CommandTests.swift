@@ -60,6 +60,33 @@ private final class Replay {
 @Suite struct CommandTests {
   private static func put(_ key: Bytes, _ value: Bytes = [1]) -> Bytes { PutRequest(key: key, value: value).encoded() }
 
+  @Test func onlyAnExecutedWriteThatNeedsSpaceCountsAsGrowth() throws {
+    let replay = try Replay()
+    /// The position, from 1, of the commit's entry that counts. 0 if none does.
+    func growth(_ commands: (CommandTag, Bytes)...) throws -> UInt64 {
+      let before = try replay.appliedIndex
+      try replay.apply(commands.map { [CommandRules.newest.rawValue, $0.0.rawValue] + $0.1 })
+      return replay.applier.growthIndex == 0 ? 0 : replay.applier.growthIndex - before
+    }
+    func v2(_ action: V2Command.Action) -> (CommandTag, Bytes) {
+      (.v2, V2Command(action, V2Path(cleaning: Bytes("/a".utf8)), now_ns: 1).encoded())
+    }
+    let (put, delete) = ((CommandTag.put, Self.put([1])), (CommandTag.deleteRange, Self.deletion.encoded()))
+    let nested = TxnRequest(then: [.txn(TxnRequest(then: [.put(PutRequest(key: [1], value: []))]))])
+    let untaken = TxnRequest(then: [], else: [.put(PutRequest(key: [1], value: []))])
+    let grant = (CommandTag.leaseGrant, LeaseGrantRequest(ttl: 10, id: 5).encoded())
+    #expect(try growth(put, put, delete) == 2 && growth(delete) == 0)
+    #expect(try growth((.txn, nested.encoded())) == 1 && growth((.txn, untaken.encoded())) == 0)
+    #expect(try growth(grant, grant, (.leaseRevoke, LeaseRequest(5).encoded())) == 1)
+    #expect(try growth(v2(.create), v2(.create), v2(.delete), v2(.sync)) == 1)
+    #expect(try growth((.compact, CompactionRequest(2).encoded())) == 0)
+    let alarm = AlarmMember(Alarm(.noSpace, member: 2))
+    let (raise, disarm) = (
+      (CommandTag.noSpace, alarm.encoded()), (CommandTag.alarm, AlarmRequest(.deactivate, alarm).encoded())
+    )
+    #expect(try growth(put, raise, put, disarm) == 0 && growth(raise, disarm, put) == 3)
+  }
+
   /// Deletes all keys and requests their previous values.
   private static var deletion: DeleteRangeRequest {
     var request = DeleteRangeRequest(.all)

@@ -14,6 +14,7 @@ extension StoreWriter {
       defer { v2Events += change.events }
       if command.action == .sync { return try change.expire() }
       guard let (event, status) = try change.apply(command) else { return }
+      if command.needsSpace { hasGrown = true }
       V2ResponseHeader(status: status, index: event.index).append(to: &out)
       event.text.withUnsafeBytes { out.append($0) }
       out.append("\n")

@@ -1,4 +1,6 @@
 // The end of a turn: pending work goes to Raft, Raft runs once, and its results become effects.
+import NeedletailMVCC
+import NeedletailMessages
 import NeedletailRaft
 import NeedletailWAL
 
@@ -36,6 +38,7 @@ extension MemberCore {
     }
     if let grantedTicket { effects.append(.grantReads(ticket: grantedTicket)) }
     maintainLeases(&effects)
+    if quotaAlarm.isDue { raiseQuotaAlarm(&effects) }
     try maintain(&effects)
     if reads.canBegin { needsTurn = true }
     forwarding.recountChanges()
@@ -139,6 +142,24 @@ extension MemberCore {
     leases.willApply(list, isSoleVoter: lifecycle.isSoleVoter)
     effects.append(.storage(.apply(list, mayBlock: !lifecycle.hasOthers)))
     if proposals.retryLost(before: entries.last?.term ?? 0, &effects) { needsTurn = true }
+  }
+
+  private mutating func raiseQuotaAlarm(_ effects: inout Effects) {
+    let isServing = (lifecycle.state == .voter || lifecycle.state == .learner) && !node.isInstalling
+    let context = QuotaAlarm.Context(
+      canPropose: isServing && hasSpace && node.standing.leader != Node.none, isProposing: proposals.contains(.noSpace),
+      grantedRound: reads.granted.round, applied: store.applied, now_ns: now_ns)
+    switch quotaAlarm.next(context) {
+    case .confirm:
+      let round = reads.wantRound(now_ns: now_ns)
+      quotaAlarm.awaitConfirmation(round: round, committed: node.standing.committed, now_ns: now_ns)
+    case .propose:
+      effects.log(.warning, "applied writes have exceeded this member's quota: proposing the NOSPACE alarm")
+      let alarm = AlarmMember(Alarm(.noSpace, member: identity.memberID))
+      proposals.hold(.noSpace, alarm.encoded(), now_ns: now_ns, &effects)
+      needsTurn = true
+    case nil: break
+    }
   }
 
   private mutating func maintain(_ effects: inout Effects) throws(RaftNodeError) {

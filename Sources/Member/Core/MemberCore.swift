@@ -26,6 +26,7 @@ package struct MemberCore: ~Copyable {
   var forwarding: Forwarding
   var membership: Membership
   var leases: Leases
+  var quotaAlarm: QuotaAlarm
   var snapshots: SnapshotTransfer
   var retention: Retention
   var peers: PeerTable
@@ -63,6 +64,7 @@ package struct MemberCore: ~Copyable {
     forwarding = Forwarding(identity.memberID)
     membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
     leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)
+    quotaAlarm = QuotaAlarm(recoveredIndex: node.standing.lastIndex, timeout_ns: options.requestTimeout_ns)
     snapshots = SnapshotTransfer(options)
     retention = Retention(options)
     let handshake = Handshake(
@@ -106,6 +108,7 @@ package struct MemberCore: ~Copyable {
     case .applied(let report): try take(report, &effects)
     case .applyStalled(let isStalled): store.isStalled = isStalled
     case .checkpointed(let index): retention.checkpointed(through: index)
+    case .quotaExcess(let index): quotaAlarm.take(excessIndex: index)
     case .chunkWritten(let id, let failure): snapshots.chunkWritten(id, failure: failure, now_ns: now_ns, &effects)
     case .verified(let id, let result): snapshots.verified(id, result, node, now_ns: now_ns, &effects)
     case .installed(let summary):
@@ -144,7 +147,7 @@ package struct MemberCore: ~Copyable {
     let (standing, handed) = (node.standing, node.lastHanded)
     let isWaiting =
       proposals.isHolding || standing.committed > handed || (standing.role == .leader && !isLeading)
-      || lifecycle.awaitsApply || membership.hasRequests || leases.hasWaiting
+      || lifecycle.awaitsApply || membership.hasRequests || leases.hasWaiting || quotaAlarm.isDue
     return earlier(reads.awaitedIndex, isWaiting && handed > store.applied ? handed : nil)
   }
 
@@ -248,9 +251,10 @@ package struct MemberCore: ~Copyable {
 
   package var isLogFull: Bool { log.isFull }
 
-  /// No request, round or transfer is pending.
+  /// No request, round, transfer or alarm is pending.
   package var isIdle: Bool {
     proposals.isIdle && reads.isIdle && forwarding.isIdle && membership.isIdle && leases.isIdle && snapshots.isIdle
+      && !quotaAlarm.isDue
   }
 
   /// Recounts every queue. The simulator calls it after each turn.
@@ -263,6 +267,7 @@ package struct MemberCore: ~Copyable {
     forwarding.checkInvariants()
     membership.checkInvariants()
     leases.checkInvariants()
+    quotaAlarm.checkInvariants()
     snapshots.checkInvariants()
     retention.checkInvariants()
     peers.checkInvariants()

@@ -46,6 +46,8 @@ package enum MemberEvent: @unchecked Sendable {
   /// The database's disk has become full, or has space again.
   case applyStalled(Bool)
   case checkpointed(index: UInt64)
+  /// The result of `QuotaExcess.update` has changed.
+  case quotaExcess(index: UInt64)
 
   case chunkWritten(TransferID, failure: String?)
   /// The snapshot file is verified. The result is its last entry.

@@ -34,6 +34,16 @@ struct Proposals {
   /// The ID of the next proposal that is passed to Raft.
   var nextName: ProposalID { ProposalID(origin: incarnation, sequence: waiting.next) }
 
+  /// Whether a command with this tag is held, or waits for its commit. O(proposals).
+  func contains(_ tag: CommandTag) -> Bool {
+    var isFound = held.contains { $0.tag == tag }
+    waiting.forEach { _, proposal in
+      isFound = isFound || proposal.tag == tag
+      return !isFound
+    }
+    return isFound
+  }
+
   // MARK: Admission
 
   mutating func hold(_ list: ProposalList) {
@@ -328,8 +338,10 @@ struct PostponedProposals {
 }
 
 extension UnsafeMutablePointer where Pointee == Proposal {
+  fileprivate var tag: CommandTag? { (try? Command(bytes))?.tag }
+
   fileprivate var isMemberChange: Bool {
-    guard let command = try? Command(bytes) else { return true }
-    return command.tag == .configChange || command.tag == .configChangeV2
+    guard let tag else { return true }
+    return tag == .configChange || tag == .configChangeV2
   }
 }

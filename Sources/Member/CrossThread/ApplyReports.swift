@@ -9,6 +9,7 @@ final class ApplyReports: Sendable {
   private let revision: Atomic<UInt64>
   private let changes = Guarded<[(index: UInt64, change: ApplyReport.Change)]>([])
   private let changeCount = Atomic(0)
+  private let excess = Atomic<UInt64>(0)
 
   init(applied index: UInt64, revision: UInt64) {
     applied = Atomic(index)
@@ -27,7 +28,18 @@ final class ApplyReports: Sendable {
     return !report.changes.isEmpty || awaited.load(ordering: .sequentiallyConsistent) <= report.index
   }
 
+  /// Posts the result of `QuotaExcess.update`. It must precede the report of the same commit, so that the core's value is
+  /// never older than its applied index. Returns true if the caller must wake the consensus thread.
+  func post(excessIndex index: UInt64) -> Bool {
+    guard excess.load(ordering: .relaxed) != index else { return false }
+    excess.store(index, ordering: .sequentiallyConsistent)
+    return true
+  }
+
   // MARK: The consensus thread
+
+  /// Read it after `take`.
+  var excessIndex: UInt64 { excess.load(ordering: .sequentiallyConsistent) }
 
   /// Requests a wake-up when `index` is applied. Returns true if it is already applied.
   func await(_ index: UInt64?) -> Bool {

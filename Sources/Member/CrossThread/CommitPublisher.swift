@@ -5,15 +5,18 @@
 // client that has a response sees its effect everywhere.
 import NeedletailMVCC
 
-package struct CommitPublisher {
+/// One thread uses it at a time: the owner of the applier.
+package final class CommitPublisher {
   package let applier: Applier
   private let status: NodeStatus
   private let inbox: MemberInbox
   private let quota: Quota
   private let log: (LogRecord) -> Void
+  @exclusivity(unchecked) private var excess: QuotaExcess
 
   package init(_ applier: Applier, _ inbox: MemberInbox, _ quota: Quota, log: @escaping (LogRecord) -> Void) {
     (self.applier, status, self.inbox, self.quota, self.log) = (applier, inbox.status, inbox, quota, log)
+    excess = QuotaExcess(quotaBytes: quota.bytes)
     applier.publishUsers = { [status] in status.users.show($0) }
   }
 
@@ -29,8 +32,9 @@ package struct CommitPublisher {
     if applier.hasCompacted { status.isRemoving.store(true, ordering: .releasing) }
     status.applied.store(part.lastIndex, ordering: .releasing)
     status.addPending(count: -part.count, bytes: -part.byteCount)
-    quota.settle(part.claims, used: applier.bytesInUse)
     if applier.hasChangedAlarms { try publishAlarms() }
+    excess.committed(growthIndex: applier.growthIndex, hasChangedAlarms: applier.hasChangedAlarms)
+    publishUsage(releasing: part.claims)
     if !applier.leaseEvents.isEmpty { report.changes.append(.leases(applier.leaseEvents)) }
     if applier.hasChangedUsers {
       let table = status.users.table
@@ -39,6 +43,19 @@ package struct CommitPublisher {
       log(LogRecord(.info, "users or roles have changed", ["auth-enabled": isEnabled, "auth-revision": revision]))
     }
     if inbox.reports.post(report) { inbox.wake() }
+  }
+
+  /// Call after each step of removal, and when a removal is abandoned.
+  package func publishRemoval(isFinished: Bool) {
+    status.isRemoving.store(!isFinished, ordering: .releasing)
+    publishUsage()
+  }
+
+  private func publishUsage(releasing claims: Int = 0) {
+    let (used, isRemoving) = (applier.bytesInUse, status.isRemoving.load(ordering: .relaxed))
+    quota.settle(claims, used: used)
+    let index = excess.update(bytesInUse: used, isRemoving: isRemoving, hasAlarm: !status.alarms.kinds.isEmpty)
+    if inbox.reports.post(excessIndex: index) { inbox.wake() }
   }
 
   private func publishAlarms() throws(MVCCError) {
@@ -86,8 +103,9 @@ package struct CommitPublisher {
     status.committed.store(index, ordering: .releasing)
     status.applied.store(index, ordering: .releasing)
     status.isRemoving.store(true, ordering: .releasing)
-    quota.settle(0, used: applier.bytesInUse)
     try publishAlarms()
+    excess.installed()
+    publishUsage()
     guard status.replica == nil else { return }
     log(LogRecord(.info, "applied snapshot", ["index": "\(index)", "revision": "\(applier.revisions.through)"]))
   }

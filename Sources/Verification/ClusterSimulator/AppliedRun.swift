@@ -11,12 +11,17 @@ struct AppliedRun {
     case request(Int)
     /// A leader has revoked an expired lease. If auth has been enabled meanwhile, an anonymous command is rejected.
     case expiry(lease: Int64, isAnonymous: Bool)
+    /// Applied writes have taken a member past its quota.
+    case noSpace(member: NodeID)
     case other
 
     init(_ entry: Entry) {
       self = entry.withBytes { bytes in
         guard let command = try? Command(bytes) else { return .other }
         if let number = ClusterCommand.requestNumber(in: command.request) { return .request(number) }
+        if command.tag == .noSpace, let alarm = try? AlarmMember(command.request) {
+          return .noSpace(member: alarm.memberID)
+        }
         guard command.tag == .leaseRevoke, let lease = try? LeaseRequest(command.request).id else { return .other }
         return .expiry(lease: lease, isAnonymous: command.proposer == .nobody)
       }

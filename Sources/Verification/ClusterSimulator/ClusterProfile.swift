@@ -5,7 +5,7 @@ import NeedletailSimulator
 struct ClusterProfile {
   let initialMembers: Int
   let options: ConsensusOptions
-  /// Each member's quota. Negative for none.
+  /// The largest quota of any member. Negative for none.
   let quotaBytes: Int64
   /// One-way latency. A round trip takes up to a quarter of the election timeout.
   let latency_ns: Int64
@@ -36,6 +36,9 @@ struct ClusterProfile {
     faults = Fault.allCases.filter { $0 == .reconfigure || random.chance(perMille: 700) }
       .flatMap { [Fault](repeating: $0, count: $0.weight) }
   }
+
+  /// Every third member has a smaller quota, which the writes that the others admit can exceed.
+  func quotaBytes(ofMember number: Int) -> Int64 { quotaBytes > 0 && number % 3 == 2 ? quotaBytes * 3 / 4 : quotaBytes }
 
   /// Time runs ten times as fast as with the server's defaults, except for the TTLs of leases.
   private static func options(_ random: inout SimulatedRandom) -> ConsensusOptions {

@@ -5,7 +5,7 @@ import NeedletailMember
 package struct CoreCoverage: Sendable, Equatable {
   private enum Event: Int, CaseIterable {
     case start, resign, stop, proposals, readsWanted, request, abandoned, authorized, served, logReady, applied,
-      applyStalled, checkpointed, chunkWritten, verified, installed, historySaved, timer, flush
+      applyStalled, checkpointed, quotaExcess, chunkWritten, verified, installed, historySaved, timer, flush
     case connected, dialFailed, received, heard, closed, sendFailed
   }
 
@@ -59,6 +59,7 @@ package struct CoreCoverage: Sendable, Equatable {
       case .applied: .applied
       case .applyStalled: .applyStalled
       case .checkpointed: .checkpointed
+      case .quotaExcess: .quotaExcess
       case .chunkWritten: .chunkWritten
       case .verified: .verified
       case .installed: .installed

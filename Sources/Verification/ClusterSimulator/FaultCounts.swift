@@ -11,7 +11,7 @@ package struct FaultCounts: Sendable, Equatable {
     case wipedFirstMember, wipedQuorum, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
     case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
       watchCompacted,
-      quotaReached
+      quotaReached, quotaPassed
 
     package var name: String {
       switch self {
@@ -56,6 +56,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .watchCompacted: "watchers behind a compaction"
       case .overlappingWrite: "overlapping writes"
       case .quotaReached: "quotas reached"
+      case .quotaPassed: "alarms after applied writes"
       case .heal: "healings"
       case .crashBetweenEffects: "crashes between effects"
       case .gracefulStop: "graceful stops"

@@ -9,7 +9,7 @@ import NeedletailServices
 import NeedletailSimulator
 
 extension SimulatedCluster {
-  /// The number of bytes by which a member may exceed its quota.
+  /// The number of bytes by which a member may exceed the largest quota.
   private static let quotaSlack: UInt64 = 25_000
 
   func applySoon(_ member: SimulatedMember, _ process: SimulatedProcess) {
@@ -69,12 +69,11 @@ extension SimulatedCluster {
   /// False if the disk is full.
   @discardableResult
   private func removeCompacted(rowsMax: Int, _ process: SimulatedProcess) throws -> Bool {
-    let applier = process.publisher.applier
-    do { process.status.isRemoving.store(try applier.removeCompacted(rowsMax: rowsMax), ordering: .relaxed) } catch {
+    let publisher = process.publisher
+    do { publisher.publishRemoval(isFinished: try !publisher.applier.removeCompacted(rowsMax: rowsMax)) } catch {
       guard case .storage(.noSpace) = error else { throw error }
       return false
     }
-    process.quota.settle(0, used: applier.bytesInUse)
     return true
   }
 
@@ -124,6 +123,9 @@ extension SimulatedCluster {
       case .expiry(let lease, _):
         if entry.index > oracle.applied, response.error == nil { try expired(lease) }
         try validate(ClusterCommand(id: 0, kind: .revoke(lease: lease)), entry, response, member)
+      case .noSpace(let raiser):
+        if entry.index > oracle.applied { faults[.quotaPassed] += 1 }
+        try validate(ClusterCommand(id: 0, kind: .raiseNoSpace(member: raiser)), entry, response, member)
       case .other: break
       }
     }
@@ -143,11 +145,11 @@ extension SimulatedCluster {
     if response.error == nil { auth.apply(change, at: entry.index) }
   }
 
-  /// Checks that the store exceeds its quota by at most `quotaSlack`. Deletions and the clients of other members can
-  /// add only a little to a full store.
+  /// Checks that the store exceeds the largest quota by at most `quotaSlack`. Deletions and the clients of other
+  /// members can add only a little to a full store.
   private func checkQuota(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
     let applier = process.publisher.applier
-    guard let quota = process.quota.bytes, applier.bytesInUse > quota + Self.quotaSlack else { return }
+    guard let quota = UInt64(exactly: profile.quotaBytes), applier.bytesInUse > quota + Self.quotaSlack else { return }
     // Remove compacted rows and check again. Other members may have removed them sooner, and accepted writes with the
     // freed quota.
     guard try removeCompacted(rowsMax: 1 << 20, process), applier.bytesInUse > quota + Self.quotaSlack else { return }

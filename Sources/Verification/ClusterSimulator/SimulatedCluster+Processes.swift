@@ -106,8 +106,8 @@ extension SimulatedCluster {
       faults[.oldVersion] += 1
     }
     let process = try SimulatedProcess(
-      recovered, tree, options, quotaBytes: profile.quotaBytes, seeds: (random.next(), random.next()),
-      now: instant(member)
+      recovered, tree, options, quotaBytes: profile.quotaBytes(ofMember: member.number),
+      seeds: (random.next(), random.next()), now: instant(member)
     ) { [unowned self, unowned member] in note($0, of: member) }
     process.runner.observer = { [unowned self] in coverage.add($0) }
     (member.process, process.state, process.started_ns) = (process, process.status.state, now_ns)

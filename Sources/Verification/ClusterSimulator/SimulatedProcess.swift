@@ -145,7 +145,7 @@ final class SimulatedProcess {
       ("pinned snapshots", transfers.served.count), ("temporary files", transfers.file == nil ? 0 : 1),
     ]
     if let (name, count) = counters.first(where: { $0.1 != 0 }) { return "\(count) \(name)" }
-    return runner.core.isIdle ? nil : "a request, a ReadIndex round or a transfer in its core"
+    return runner.core.isIdle ? nil : "a request, a ReadIndex round, a transfer or a due alarm in its core"
   }
 
   func hasConfigChange(after index: UInt64) -> Bool {
