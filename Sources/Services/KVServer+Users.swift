@@ -78,8 +78,7 @@ extension KVServer {
       guard status.users.isEnabled.load(ordering: .relaxed) else { throw StatusError.authenticationNotEnabled }
       let request: AuthenticateRequest
       do { request = try AuthenticateRequest(body) } catch { throw malformed(rpc.row.request, error) }
-      try passwords.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, password, reply)
-      }
+      try logins.post(reply, from: source) { (reply) throws(StatusError) in try self.logIn(request, password, reply) }
     default:
       guard let tag = CommandTag(changingUsers: rpc) else {
         throw StatusError(.internal, "needletail: \(rpc.name) is not a user or role change")

@@ -28,6 +28,9 @@ package final class KVServer: Service {
   private let snapshots: SnapshotService
   let hashes: HashService
   let reads: LongReads
+  /// Any client can send logins, so their hashes yield to the reactors.
+  let logins: PasswordThreads
+  /// Only root can set a password. A thread cannot raise its priority again, so these hashes have their own threads.
   let passwords: PasswordThreads
   let recipes: RecipeThread
   let watch: WatchHub
@@ -55,12 +58,13 @@ package final class KVServer: Service {
     snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: context.logger)
     hashes = HashService(store, status: status, sink: sink)
     reads = LongReads(store, sink: sink)
-    passwords = PasswordThreads(sink: sink)
+    logins = PasswordThreads("logins", niceness: 5, sink: sink)
+    passwords = PasswordThreads("passwords", niceness: 0, sink: sink)
     recipes = RecipeThread(store, status: status, sink: sink, latch: context.latch, logger: context.logger)
     status.tokens.setIdleTime(seconds: users.tokenTTL)
   }
 
-  private var threads: [any Service] { [snapshots, hashes, reads, passwords] }
+  private var threads: [any Service] { [snapshots, hashes, reads, logins, passwords] }
 
   package func start() throws(ThreadError) {
     for thread in threads { try thread.start() }

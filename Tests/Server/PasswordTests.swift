@@ -1,5 +1,8 @@
 // Password hashing, checked against published hashes.
+import Glibc
 import NeedletailMessages
+import NeedletailThreads
+import TestSupport
 import Testing
 
 @testable import NeedletailServices
@@ -29,6 +32,40 @@ private func plain(_ text: String) -> PlainPassword { PlainPassword(text.utf8) }
       #expect(!Password.matches(plain(password), Array(stored.utf8), cost: 4))
     }
     #expect(throws: StatusError.self) { try Password.hash(plain(String(repeating: "x", count: 73)), cost: 4) }
+  }
+
+  @Test func loginsYieldToOtherThreadsAndNewPasswordsDoNot() throws {
+    let directory = try TemporaryDirectory()
+    let running = try RunningNode(directory.path)
+    defer { running.node.stop() }
+    /// Of the calling thread.
+    @Sendable func niceness() -> Int32 { getpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0) }
+    let (server, own) = (running.node.server, niceness())
+    for (threads, expected) in [(server.logins, max(own, 5)), (server.passwords, own)] {
+      let address = running.sink.address()
+      try threads.post(address) { (_) throws(StatusError) in throw StatusError(.unknown, "\(niceness())") }
+      #expect(running.sink.wait(for: address)?.text == "\(expected)")
+    }
+  }
+
+  @Test func aNewPasswordDoesNotWaitBehindLogins() throws {
+    let directory = try TemporaryDirectory()
+    let running = try RunningNode(directory.path) { $0.users.bcryptCost = 4 }
+    let isDone = Guarded(false)
+    defer { running.node.stop() }
+    defer { isDone.withLock { $0 = true } }
+    for _ in 0..<Processors.count {
+      try running.node.server.logins.post(running.sink.address(), from: 1) { _ in
+        while !isDone.withLock({ $0 }) { usleep(1_000) }
+      }
+    }
+    var request = UserAddRequest()
+    (request.name, request.password) = ("anna", "password")
+    let address = running.sink.address()
+    try RunningNode.call(request.encoded()) { (body) throws(StatusError) in
+      try running.node.server.changeUsers(.userAdd, body, reply: address, by: nil)
+    }
+    #expect(running.sink.wait(for: address)?.status == .ok)
   }
 
   @Test func extractingAPasswordZeroesItsBytesInTheRequestBuffer() throws {

@@ -1,5 +1,5 @@
 // Threads that hash passwords, in the order of a `PasswordQueue`. A hash costs about as much as ten thousand reads, so
-// these threads run at a low priority, one per two CPUs.
+// a pool has only one thread per two CPUs.
 import NeedletailMessages
 import NeedletailThreads
 
@@ -13,17 +13,21 @@ package final class PasswordThreads: Service, @unchecked Sendable {
     let work: Work
   }
 
+  private let name: String
+  private let niceness: Int32
   private let sink: any ReplySink
   private let monitor = Monitor()
   private var queue = PasswordQueue<Job>()
   private var isStopping = false
   private var threads: [Thread] = []
 
-  init(sink: any ReplySink) { self.sink = sink }
+  init(_ name: String, niceness: Int32, sink: any ReplySink) {
+    (self.name, self.niceness, self.sink) = (name, niceness, sink)
+  }
 
   package func start() throws(ThreadError) {
     for _ in 0..<max(1, Processors.count / 2) {
-      threads.append(try Thread("passwords", niceness: 5) { [self] in run() })
+      threads.append(try Thread(name, niceness: niceness) { [self] in run() })
     }
   }
 
