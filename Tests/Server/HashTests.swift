@@ -36,6 +36,17 @@ extension RunningNode {
     _ = try running.delete([3], [9])
   }
 
+  /// HashKV and the origin are compared with those of earlier releases.
+  @Test func theHashOfAnEmptyStoreIsNotZeroAndItsHashKVAndOriginAreThoseOfEveryRelease() throws {
+    let directory = try TemporaryDirectory()
+    for _ in 0..<2 {
+      let running = try RunningNode(directory.path)
+      defer { running.node.stop() }
+      #expect(try running.hashOfEverything().hash == 1 && running.hash().hash == 0)
+      #expect(try Applier(running.node.store).originHash() >> 32 == 0)
+    }
+  }
+
   @Test func hashKVHashesRetainedRevisionsAndRejectsCompactedOrFutureOnes() throws {
     let directory = try TemporaryDirectory()
     let running = try RunningNode(directory.path)

@@ -50,7 +50,9 @@ package final class HashService: Service {
     response.header = ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID,
       revision: Int64(clamping: found.currentRevision), raftTerm: status.term.load(ordering: .relaxed))
-    response.hash = found.hash
+    // An empty store hashes to 0, which etcd's Hash never returns. HashKV stays as it is: members of different releases
+    // compare it.
+    response.hash = call.job == nil ? max(found.hash, 1) : found.hash
     if call.job != nil {
       // etcd reports -1 if the history was never compacted.
       response.compactRevision = found.wasCompacted ? Int64(clamping: found.compactedRevision) : -1
