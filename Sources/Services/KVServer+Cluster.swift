@@ -67,7 +67,8 @@ extension KVServer {
     case .peerRequest(let request):
       request.body.withUnsafeBytes { body in
         do throws(StatusError) {
-          try request.rpc == .hashKV ? hashKV(body, reply: request.reply) : snapshot(body, reply: request.reply)
+          guard request.rpc != .hashKV else { return try hashKV(body, reply: request.reply) }
+          try snapshot(body, reply: request.reply, for: request.sender)
         } catch {
           sink.reject(request.reply, error)
         }

@@ -288,8 +288,10 @@ package final class KVServer: Service {
   }
 
   /// Reads a chunk of a snapshot of the store. `body` is the request message. The response goes to the reply sink.
-  package func snapshot(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
-    try snapshots.read(body, reply: reply)
+  package func snapshot(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, for peer: UInt64? = nil)
+    throws(StatusError)
+  {
+    try snapshots.read(body, reply: reply, for: peer)
   }
 
   /// Reads the next chunk of a snapshot in etcd's format: the file, zero padding to a multiple of 512 bytes, and the

@@ -277,6 +277,23 @@ def test_learner_installs_a_snapshot_and_is_promoted(testbed: Testbed) -> None:
     assert [scrape(node)["etcd_server_learner_promote_successes"] for node in (leader, learner)] == [1, 0]
 
 
+def test_snapshots_in_flight(testbed: Testbed) -> None:
+    [leader] = testbed.bootstrap(1)
+    leader.fill(4)
+    learner = testbed.add(leader, learner=True)
+    sending = f'etcd_network_snapshot_send_inflights_total{{To="{learner.id:x}"}}'
+    receiving = f'etcd_network_snapshot_receive_inflights_total{{From="{leader.id:x}"}}'
+    wait_for("the idle series", lambda: scrape(leader).get(sending) == 0)
+    testbed.start_slow_join(learner)
+    wait_for_metric(leader, sending, lambda count: count >= 1)
+    wait_for_metric(learner, receiving, lambda count: count == 1)
+
+    testbed.heal()
+    wait_for_metric(learner, "etcd_snap_db_save_total_duration_seconds_count", lambda count: count == 1)
+    assert scrape(learner)[receiving] == 0
+    wait_for("the end of the transfer", lambda: scrape(leader)[sending] == 0)
+
+
 def test_defragmentation_in_flight(testbed: Testbed) -> None:
     [node] = testbed.bootstrap(1)
     name = "etcd_disk_defrag_inflight"

@@ -41,7 +41,7 @@ extension MemberCore {
     route(
       MemberRequest(
         rpc: rpc, body: request.body, reply: reply, caller: request.envelope?.caller ?? .server, target: nil,
-        received_ns: now_ns, deadline_ns: now_ns + remaining_ns), &effects)
+        received_ns: now_ns, deadline_ns: now_ns + remaining_ns, sender: peers.peer(on: connection)), &effects)
   }
 
   // MARK: Raft

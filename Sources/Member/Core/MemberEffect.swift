@@ -81,6 +81,7 @@ package enum Measurement {
   case peers([NodeID])
   case peerActive(NodeID, Bool)
   case sendFailed(NodeID)
+  case receivingSnapshot(from: NodeID, Bool)
   case roundTrip(NodeID, ns: UInt64)
 }
 

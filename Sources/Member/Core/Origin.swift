@@ -52,6 +52,8 @@ package struct MemberRequest: Sendable {
   let target: NodeID?
   let received_ns: UInt64
   let deadline_ns: UInt64
+  /// The member that has sent it. Nil if a client has.
+  package var sender: NodeID?
   /// This member has checked the caller against an auth state that is newer than the request.
   var isAuthorized = false
 

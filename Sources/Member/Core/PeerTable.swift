@@ -53,6 +53,8 @@ struct PeerTable {
     return PeerRoute(connection: connection, version: links[i].version)
   }
 
+  func peer(on connection: ConnectionID) -> NodeID? { session(connection).map { sessions[$0].peer } }
+
   /// The peers that can be sent bulk requests.
   var routedPeers: [NodeID] { links.filter { $0.connection(.data) != nil }.map(\.peer) }
 

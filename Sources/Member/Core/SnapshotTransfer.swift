@@ -51,6 +51,7 @@ struct SnapshotTransfer {
     id.rawValue += 1
     (phase, source, connection, unwrittenChunks, progress_ns) = (.fetching, peer, nil, 0, now_ns)
     download = SnapshotDownload(options, lastNumber: 1 << 63 | id.rawValue << 32)
+    effects.append(.record(.receivingSnapshot(from: peer, true)))
     effects.log(.info, "fetching a snapshot from a peer", ["remote-peer-id": hex(peer)])
   }
 
@@ -141,6 +142,7 @@ struct SnapshotTransfer {
 
   private mutating func releaseSource(_ effects: inout Effects) {
     if let request = download?.release(), let connection { effects.send(.request(request), on: connection) }
+    if download != nil { effects.append(.record(.receivingSnapshot(from: source, false))) }
     download = nil
   }
 

@@ -148,6 +148,7 @@ package final class NodeStatus: Sendable {
       peers[id]?.isActive.store(isActive, ordering: .relaxed)
       if !isActive { peers[id]?.disconnections.wrappingAdd(1, ordering: .relaxed) }
     case .sendFailed(let id): peers[id]?.failures.wrappingAdd(1, ordering: .relaxed)
+    case .receivingSnapshot(let id, let isActive): peers[id]?.isReceivingSnapshot.store(isActive, ordering: .relaxed)
     case .roundTrip(let id, let ns): peers[id]?.roundTrips.record(ns, times: 1)
     }
   }

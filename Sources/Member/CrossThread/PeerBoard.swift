@@ -10,6 +10,9 @@ package final class PeerMetrics: Sendable {
   /// Messages that could not be sent.
   package let failures = Atomic<UInt64>(0)
   package let disconnections = Atomic<UInt64>(0)
+  /// Snapshots that this member holds open for the peer.
+  package let snapshotsSending = Atomic<UInt64>(0)
+  package let isReceivingSnapshot = Atomic<Bool>(false)
   /// The consensus thread records.
   package let roundTrips = LatencyHistogram(.roundTrip)
 

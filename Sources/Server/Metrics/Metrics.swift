@@ -288,6 +288,12 @@ extension Metric {
     peer("etcd_network_peer_round_trip_time_seconds", .histogram, "Round-trip time to a peer.", "To") {
       .latencies(LatencySum($0.roundTrips))
     },
+    peer("etcd_network_snapshot_send_inflights_total", .gauge, "Snapshots being sent to a peer.", "To") {
+      .count($0.snapshotsSending.now)
+    },
+    peer("etcd_network_snapshot_receive_inflights_total", .gauge, "Snapshots being received from a peer.", "From") {
+      .count($0.isReceivingSnapshot.now)
+    },
   ]
 
   private static let process: [Metric] = [

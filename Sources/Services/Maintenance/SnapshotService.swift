@@ -40,6 +40,8 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     var isSealed = false
     /// Nil if no response is needed.
     var reply: ReplyAddress?
+    /// The member that reads the snapshot. Nil for a client.
+    var peer: UInt64?
   }
 
   /// A snapshot being read.
@@ -56,8 +58,14 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     /// In etcd's format, the digest of all bytes sent so far.
     var seal: Digest?
     let begun_ns = monotonicNanoseconds()
+    private let peer: PeerMetrics?
 
-    init(_ stream: SnapshotStream) { self.stream = stream }
+    init(_ stream: SnapshotStream, for peer: PeerMetrics?) {
+      (self.stream, self.peer) = (stream, peer)
+      peer?.snapshotsSending.wrappingAdd(1, ordering: .relaxed)
+    }
+
+    deinit { peer?.snapshotsSending.wrappingSubtract(1, ordering: .relaxed) }
   }
 
   private let store: Store
@@ -91,12 +99,12 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
   }
 
   /// Any thread; never blocks. The response goes to the reply sink.
-  package func read(_ body: UnsafeRawBufferPointer, reply: ReplyAddress) throws(StatusError) {
+  package func read(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, for peer: UInt64? = nil) throws(StatusError) {
     let request: SnapshotRequest
     do { request = try SnapshotRequest(body) } catch {
       throw StatusError(.invalidArgument, "needletail: malformed SnapshotRequest: \(error)")
     }
-    try read(request, isSealed: false, reply: reply)
+    try waiting.post(Job(request: request, reply: reply, peer: peer), to: worker)
   }
 
   /// Takes a decoded request. `isSealed` selects etcd's format.
@@ -154,7 +162,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
 
   private func serve(_ job: Job) {
     do throws(StatusError) {
-      let session = try session(job.request)
+      let session = try session(job.request, for: job.peer)
       session.lastUse_ns = monotonicNanoseconds()
       if job.request.isFinished {
         recordCompleted(session)
@@ -169,7 +177,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     blob.removeAll()
   }
 
-  private func session(_ request: SnapshotRequest) throws(StatusError) -> Session {
+  private func session(_ request: SnapshotRequest, for peer: UInt64?) throws(StatusError) -> Session {
     if request.snapshotID != 0 {
       guard let session = sessions[request.snapshotID] else {
         throw StatusError(
@@ -183,7 +191,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     }
     let stream: SnapshotStream
     do { stream = try SnapshotStream(store.database, describe: StoreFields.describe) } catch { throw status(error) }
-    let session = Session(stream)
+    let session = Session(stream, for: peer.flatMap { status.peers[$0] })
     sessions[stream.header.snapshotID] = session
     logger.info(
       "snapshot started",
