@@ -262,6 +262,24 @@ import Testing
     #expect(try last.withUnsafeBytes { try WatchResponse($0) }.header.revision == 2)
   }
 
+  /// etcd sends a backlog of 1,000 revisions in one response. Beyond that, a client may resume from any header.
+  @Test(arguments: [1_000, 1_500])
+  func aResponseHasTheStoresRevisionOnlyIfItCompletesTheBacklog(count: Int) throws {
+    let (running, directory) = try start()
+    defer { withExtendedLifetime(directory) { running.node.stop() } }
+    for _ in 0..<count { _ = try running.propose(put: bytes("k"), [1]) }
+    let revision = try running.put(bytes("other"), [1]).header.revision
+    let (box, stream) = (running.sink.streams, running.sink.streams.open(isSlow: true))
+    try running.watch(SeenWatch(key: bytes("k"), start: 1), on: stream)
+    func responses() -> [WatchResponse] {
+      stream.waiting.dropFirst().compactMap { try? $0.message.withUnsafeBytes { try WatchResponse($0) } }
+    }
+    try #require(box.wait { responses().reduce(0) { $0 + $1.events.count } == count })
+    let received = box.locked(responses)
+    #expect(received.count == (count == 1_000 ? 1 : 2) && received.last?.header.revision == revision)
+    #expect(received.dropLast().allSatisfy { $0.header.revision == $0.events.last?.kv.modRevision })
+  }
+
   /// An oversized response is split within its revision only for watches that allow fragments.
   @Test func aFragmentedResponseCarriesTheSameEventsAsAWholeOne() throws {
     let (running, directory) = try start { $0.watch.fragmentBytes = 1000 }

@@ -119,7 +119,7 @@ final class CatchUpThread: WorkerService {
     let view = snapshot.view
     do {
       var window = EventWindow()
-      window.bytesMax = options.responseBytes
+      (window.changesMax, window.bytesMax) = (options.changesPerRead, options.responseBytes)
       window.revisionBytesMax = options.revisionBytes
       let wanted = index
       let reached = try store.changes(view, after: job.start, window, wants: wanted.watches) {

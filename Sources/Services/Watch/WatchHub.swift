@@ -9,6 +9,8 @@
 //   until the client has read nearly all of it. A slow client therefore costs only its budget and delays no other.
 // - A position advances only over events that were sent, and only to the end of a revision. No event is lost,
 //   duplicated or reordered.
+// - The header of an event response has the watcher's new position. etcd sends the store's revision there, but clients
+//   that resume from the header, and etcd's gRPC proxy when it merges watches, would then skip the rest of a backlog.
 //
 // All messages about a stream arrive in order through the inbox. The responses of a turn leave together, in one
 // delivery per reactor. The hub takes no lock, and reads only the current and the compacted revision from storage.

@@ -33,6 +33,9 @@ package struct WatchOptions: Sendable {
   /// The most watchers across the streams of one connection.
   package var connectionWatchersMax = 1 << 17
   package var keyBytesMax = 256 << 20
+  /// The changes that one catch-up read takes from the history. etcd sends up to 1,000 revisions in one response. A
+  /// backlog of that size gets one response here too, and only a complete response can carry the store's revision.
+  package var changesPerRead = 1024
   /// The most lagging watchers that one catch-up read serves.
   package var membersPerRead = 4096
   /// The minimum budget for deferred watcher removals in one turn.
