@@ -20,7 +20,9 @@ enum AlarmCommand {
     let client = options.makeClient()
     do {
       let response = try client.alarms()
-      if !options.printsProtobuf(of: client) { AlarmOutput(format: options.format).show(response, hasHeader: true) }
+      if !options.printsProtobuf(of: client) {
+        AlarmOutput(format: options.format, hex: options.hex).show(response, hasHeader: true)
+      }
     } catch {
       throw .client(error)
     }
@@ -41,7 +43,7 @@ enum AlarmCommand {
       // Drop the empty header's tag and length.
       return StandardOutput.write { out in all.encoded().dropFirst(2).withUnsafeBytes { out.append($0) } }
     }
-    AlarmOutput(format: options.format).show(all, hasHeader: false)
+    AlarmOutput(format: options.format, hex: options.hex).show(all, hasHeader: false)
   }
 
   private static func options(_ line: ParsedLine) throws(Failure) -> GlobalOptions {
@@ -54,6 +56,7 @@ enum AlarmCommand {
 /// The formats of etcdctl 3.4. The responses of `alarm disarm` are merged and have no header.
 struct AlarmOutput {
   let format: OutputFormat
+  var hex = false
 
   func show(_ response: AlarmResponse, hasHeader: Bool) {
     switch format {
@@ -69,9 +72,10 @@ struct AlarmOutput {
         object.close(&out)
       }
     case .fields:
-      if hasHeader { FieldLines.header(response.header) }
+      if hasHeader { FieldLines.header(response.header, hex: hex) }
       for alarm in response.alarms {
-        StandardOutput.write("\"MemberID\" : \(alarm.memberID)\n\"AlarmType\" : \(alarm.name)\n\n")
+        let member = FieldLines.id(alarm.memberID, hex: hex)
+        StandardOutput.write("\"MemberID\" : \(member)\n\"AlarmType\" : \(alarm.name)\n\n")
       }
     default:
       for alarm in response.alarms { StandardOutput.write("\(alarm)\n") }

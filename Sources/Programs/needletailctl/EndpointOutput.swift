@@ -33,6 +33,7 @@ struct EndpointHash {
 
 struct EndpointOutput {
   let format: OutputFormat
+  var hex = false
 
   func statuses(_ rows: [EndpointStatus]) {
     switch format {
@@ -114,7 +115,7 @@ struct EndpointOutput {
       }
     case .fields:
       for row in rows {
-        FieldLines.header(row.response.header)
+        FieldLines.header(row.response.header, hex: hex)
         StandardOutput.write { out in
           out.append("\"Endpoint\" : ")
           out.appendQuoted(Array(row.endpoint.utf8))
@@ -156,7 +157,7 @@ struct EndpointOutput {
   }
 
   private func fields(_ row: EndpointStatus) {
-    FieldLines.header(row.status.header)
+    FieldLines.header(row.status.header, hex: hex)
     let status = row.status
     StandardOutput.write { out in
       out.append("\"Version\" : ")

@@ -18,6 +18,11 @@ struct JSONObject {
     if value != 0 { member(name, &out) { $0.append(String(value)) } }
   }
 
+  /// A member or cluster ID. In hexadecimal it is a string, which JSON tools cannot round.
+  mutating func id(_ name: String, _ value: UInt64, hex: Bool, _ out: inout OutBuffer) {
+    if hex { text(name, String(value, radix: 16), &out) } else { number(name, value, &out) }
+  }
+
   mutating func boolean(_ name: String, _ value: Bool, _ out: inout OutBuffer) {
     if value { member(name, &out) { $0.append("true") } }
   }
@@ -36,9 +41,9 @@ struct JSONObject {
     if !value.isEmpty { member(name, &out) { $0.appendJSONString(Array(value.utf8), escapingHTML: true) } }
   }
 
-  mutating func members(of header: ResponseHeader, _ out: inout OutBuffer) {
-    number("cluster_id", header.clusterID, &out)
-    number("member_id", header.memberID, &out)
+  mutating func members(of header: ResponseHeader, hex: Bool = false, _ out: inout OutBuffer) {
+    id("cluster_id", header.clusterID, hex: hex, &out)
+    id("member_id", header.memberID, hex: hex, &out)
     number("revision", header.revision, &out)
     number("raft_term", header.raftTerm, &out)
   }

@@ -53,7 +53,7 @@ enum MemberCommand {
     let isSerializable = try GetCommand.isSerializable(line)
     do {
       let response = try client.members(linearizable: !isSerializable)
-      if !options.printsProtobuf(of: client) { MemberOutput(format: options.format).list(response) }
+      if !options.printsProtobuf(of: client) { MemberOutput(format: options.format, hex: options.hex).list(response) }
     } catch {
       throw .client(error)
     }
@@ -152,7 +152,7 @@ enum MemberCommand {
     do { response = try client.changeMember(method, request) } catch { throw .client(error) }
     if options.printsProtobuf(of: client) { return (response, options) }
     if options.format == .json {
-      MemberOutput(format: .json).list(response)
+      MemberOutput(format: .json, hex: options.hex).list(response)
     } else {
       StandardOutput.write("\(what(response)) \(String(response.header.clusterID, radix: 16))\n")
     }
@@ -175,9 +175,10 @@ enum MemberCommand {
   }
 }
 
-/// The formats of etcdctl 3.4.
+/// The formats of etcdctl 3.4. As in etcdctl 3.7, only these commands apply --hex to JSON.
 struct MemberOutput {
   let format: OutputFormat
+  var hex = false
 
   func list(_ response: MemberResponse) {
     switch format {
@@ -201,7 +202,7 @@ struct MemberOutput {
 
   private func json(_ response: MemberResponse, _ out: inout OutBuffer) {
     var object = JSONObject()
-    object.member("header", &out) { JSONMessages.header(response.header, &$0) }
+    object.member("header", &out) { JSONMessages.header(response.header, hex: hex, &$0) }
     if let added = response.added { object.member("member", &out) { json(added, &$0) } }
     if !response.members.isEmpty {
       object.member("members", &out) { out in JSONText.array(response.members, &out, json) }
@@ -211,7 +212,7 @@ struct MemberOutput {
 
   private func json(_ member: Member, _ out: inout OutBuffer) {
     var object = JSONObject()
-    object.number("ID", member.id, &out)
+    object.id("ID", member.id, hex: hex, &out)
     object.text("name", member.name, &out)
     for (name, urls) in [("peerURLs", member.peerURLs), ("clientURLs", member.clientURLs)] where !urls.isEmpty {
       object.member(name, &out) { out in
@@ -223,9 +224,9 @@ struct MemberOutput {
   }
 
   private func fields(_ response: MemberResponse) {
-    FieldLines.header(response.header)
+    FieldLines.header(response.header, hex: hex)
     for member in response.members {
-      StandardOutput.write("\"ID\" : \(member.id)\n\"Name\" : \"\(member.name)\"\n")
+      StandardOutput.write("\"ID\" : \(FieldLines.id(member.id, hex: hex))\n\"Name\" : \"\(member.name)\"\n")
       for url in member.peerURLs { StandardOutput.write("\"PeerURL\" : \"\(url)\"\n") }
       for url in member.clientURLs { StandardOutput.write("\"ClientURL\" : \"\(url)\"\n") }
       StandardOutput.write("\"IsLearner\" : \(member.isLearner)\n\n")
