@@ -129,6 +129,8 @@ def test_range_of_several_pages(server: Etcd, tmp_path: Path) -> None:
     assert [json.loads(line) for line in server.ctl("dump", "--prefix=page/").splitlines()] == pairs
     for flags in ([], ["--order=DESCEND"], ["--order=ASCEND"], ["--keys-only"], ["--limit=200"]):
         assert server.same("get", "page/", "--prefix", *flags)
+    words = ["get", "page/", "--prefix", "--limit=200", "-w", "json"]
+    assert server.ctl(*words, "--stream") == server.etcdctl(*words)
 
 
 def test_errors_keep_their_text(server: Etcd) -> None:

@@ -1,6 +1,7 @@
 """The flags of etcdctl 3.5 to 3.7 work in needletailctl."""
 
 import json
+import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -77,3 +78,71 @@ def test_fields_have_hexadecimal_ids(member: Node) -> None:
         assert f'"MemberID" : {own}' in lines("alarm list")
     finally:
         member.ctl("alarm", "disarm")
+
+
+@pytest.fixture(scope="module")
+def revisions(member: Node) -> list[int]:
+    """Those of four puts: of job/1, job/2, job/3 and again job/1."""
+    return [json.loads(member.ctl("put", f"job/{name}", "value", "-w", "json"))["header"]["revision"] for name in "1231"]
+
+
+@pytest.mark.parametrize(("flags", "expected"), [
+    ("--min-mod-rev={2}", "13"), ("--max-mod-rev={2}", "23"), ("--min-create-rev={1}", "23"), ("--max-create-rev={1}", "12"),
+    ("--min-mod-rev={1} --max-mod-rev={1}", "2"), ("--min-mod-rev={2} --max-create-rev={1}", "1"),
+    ("--min-create-rev={1} --limit=1", "2"), ("--min-mod-rev=-1 --max-mod-rev=-1 --max-create-rev=0", "123"),
+])
+def test_revision_filters(member: Node, revisions: list[int], flags: str, expected: str) -> None:
+    words = ["get", "job/", "--prefix", "--keys-only", *flags.format(*revisions).split()]
+    keys = [f"job/{name}" for name in expected]
+    assert member.ctl(*words).split() == keys
+    assert member.ctl(*words, "--stream").split() == keys
+    assert attempt(member, "txn", stdin=f"\n{' '.join(words)} --stream\n\n\n").stdout.split() == ["SUCCESS", *keys]
+
+
+@pytest.mark.parametrize("kind", ["mod", "create"])
+def test_a_minimum_revision_above_the_maximum_is_rejected(member: Node, kind: str) -> None:
+    words = ["get", "key", f"--min-{kind}-rev=5", f"--max-{kind}-rev=4"]
+    for done in (attempt(member, *words), attempt(member, "txn", stdin=f"\n{' '.join(words)}\n\n\n")):
+        assert (done.returncode, done.stderr) == (4, f"Error: getMin{kind.title()}Rev(=5) > getMax{kind.title()}Rev(=4)\n")
+
+
+@pytest.fixture(scope="module")
+def large(member: Node) -> list[str]:
+    """The arguments that select a range of 1 MB, which is several chunks."""
+    for number in range(20):
+        member.write(b"large/%02d" % number, b"x" * 50_000)
+    return ["large/", "--prefix"]
+
+
+@pytest.mark.parametrize("form", ["simple", "json", "fields", "table", "protobuf"])
+def test_stream_prints_what_a_range_prints(member: Node, large: list[str], form: str) -> None:
+    def output(*words: str) -> bytes:
+        return subprocess.run(command(member, "get", "-w", form, *words), env=environment(), capture_output=True, check=True).stdout
+
+    selections = [["large/03", "--keys-only"], ["absent"], [*large, "--count-only"], [*large, "--keys-only", "--limit=-1"],
+                  [*large, "--keys-only", "--limit=7", "--order=DESCEND"]]
+    for words in [*selections, [*large, "--limit=15"]] if form in ("json", "protobuf") else selections:
+        assert output(*words, "--stream") == output(*words), words
+
+
+def test_stream_rejects_other_sort_targets(member: Node) -> None:
+    done = attempt(member, "get", "a", "--prefix", "--stream", "--sort-by=MODIFY")
+    assert (done.returncode, done.stderr) == (1, "Error: RangeStream does not support custom sort orders\n")
+
+
+def test_range_delete_warns_only_on_a_terminal_and_without_the_flag(member: Node) -> None:
+    def delete(*words: str, terminal: bool = False, stdin: str = "") -> tuple[str, str]:
+        for name in b"abc":
+            member.write(b"del/%c" % name)
+        reader, writer = os.openpty() if terminal else os.pipe()
+        with open(reader, "rb") as errors, open(writer, "wb", buffering=0) as sink:
+            output = subprocess.check_output(command(member, *words), input=stdin, env=environment(), stderr=sink, text=True)
+            sink.write(b"\n")
+            return output, errors.readline().decode().strip()
+
+    assert delete("del", "del/a", "del/c", "--range", terminal=True) == ("2\n", "")
+    assert delete("del", "del/a", "--range") == ("1\n", "")
+    assert delete("del", "del/a", "del/c") == ("2\n", "")
+    assert delete("txn", stdin="\ndel del/a del/c --range\n\n\n") == ("SUCCESS\n\n2\n", "")
+    output, warning = delete("del", "del/a", "del/c", terminal=True)
+    assert output == "2\n" and "--range" in warning

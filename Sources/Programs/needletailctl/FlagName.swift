@@ -2,8 +2,8 @@
 
 enum FlagName: String, CaseIterable, CustomStringConvertible {
   case cacert, cert, cluster, consistency, debug, detail, endpoints, help, hex, interactive, key, keys, learner
-  case lease, limit, listen, load, name, once, order, password, physical, prefix, rev, skip, ttl, user, version
-  case window
+  case lease, limit, listen, load, name, once, order, password, physical, prefix, range, rev, skip, stream, ttl
+  case user, version, window
   case authJWTToken = "auth-jwt-token"
   case autoCompact = "auto-compact"
   case autoDefrag = "auto-defrag"
@@ -34,6 +34,10 @@ enum FlagName: String, CaseIterable, CustomStringConvertible {
   case keepaliveTimeout = "keepalive-timeout"
   case keysOnly = "keys-only"
   case markCompacted = "mark-compacted"
+  case maxCreateRev = "max-create-rev"
+  case maxModRev = "max-mod-rev"
+  case minCreateRev = "min-create-rev"
+  case minModRev = "min-mod-rev"
   case newUserPassword = "new-user-password"
   case noDestPrefix = "no-dest-prefix"
   case noPassword = "no-password"

@@ -19,6 +19,11 @@ extension Command {
       Flag(.printValueOnly, "only write values when using the simple output format"),
       Flag(.sortBy, value: "TARGET", "sort target: CREATE, KEY, MODIFY, VALUE or VERSION"),
       Flag(.order, value: "ORDER", "sort order: ASCEND or DESCEND (default: ASCEND)"),
+      Flag(.minModRev, value: "REVISION", "get only keys last modified at or after this revision"),
+      Flag(.maxModRev, value: "REVISION", "get only keys last modified at or before this revision"),
+      Flag(.minCreateRev, value: "REVISION", "get only keys created at or after this revision"),
+      Flag(.maxCreateRev, value: "REVISION", "get only keys created at or before this revision"),
+      Flag(.stream, "read the range in chunks with RangeStream; it must be sorted by key"),
       GetCommand.consistency,
     ]
   ) { line throws(Failure) in try GetCommand.run(line) }
@@ -31,29 +36,44 @@ enum GetCommand {
     let output = KeyValueOutput(
       format: options.format, hex: options.hex, valueOnly: line.isOn(.printValueOnly),
       countOnly: request.countOnly)
+    // The message is that of etcd's server.
+    if line.isOn(.stream), request.sortTarget != .key {
+      throw .message("RangeStream does not support custom sort orders")
+    }
     let client = options.makeClient()
     do {
-      guard isStreamed(request, options.format), !options.isProtobuf else {
+      guard !request.countOnly, line.isOn(.stream) || streamsByDefault(request, options) else {
         let response = try client.range(request)
         return options.printsProtobuf(of: client) ? () : output.range(response)
       }
-      try client.readRange(request) { pairs in
-        var piece = RangeResponse()
-        piece.kvs = pairs
-        output.range(piece)
-        return true
-      }
+      try stream(request, client, output, isProtobuf: options.isProtobuf)
     } catch {
       throw .client(error)
     }
   }
 
-  /// Whether to print key-value pairs as they arrive. This applies to an unlimited range in key order, in the simple
-  /// format. The other formats need the complete response.
-  private static func isStreamed(_ request: RangeRequest, _ format: OutputFormat) -> Bool {
-    guard format == .simple, !request.countOnly, request.limit == 0, request.sortTarget == .key else { return false }
+  /// An unlimited range in key order is streamed if its pairs can be printed as they arrive.
+  private static func streamsByDefault(_ request: RangeRequest, _ options: GlobalOptions) -> Bool {
+    guard options.format == .simple, !options.isProtobuf else { return false }
     if case .key = request.keys { return false }
-    return true
+    return request.limit == 0 && request.sortTarget == .key
+  }
+
+  /// The simple format prints each chunk as it arrives. The other formats need the complete response.
+  private static func stream(
+    _ request: RangeRequest, _ client: BlockingClient, _ output: KeyValueOutput, isProtobuf: Bool
+  ) throws(ClientError) {
+    var request = request
+    // To a server, a negative limit is no limit. To `readRange`, it is one that has been reached.
+    request.limit = max(request.limit, 0)
+    var kept: [KeyValue] = []
+    let summary = try client.readRange(request) { pairs in
+      if output.format == .simple, !isProtobuf { pairs.forEach(output.simple) } else { kept += pairs }
+      return true
+    }
+    guard var response = summary else { return }
+    response.kvs = kept
+    if isProtobuf { StandardOutput.write(response) } else { output.range(response) }
   }
 
   static func request(_ line: ParsedLine) throws(Failure) -> RangeRequest {
@@ -68,7 +88,19 @@ enum GetCommand {
     request.sortOrder = try sortOrder(line.text(.order) ?? "")
     request.sortTarget = try sortTarget(line.text(.sortBy) ?? "")
     request.serializable = try isSerializable(line)
+    (request.minCreateRevision, request.maxCreateRevision) = try bounds(line, .minCreateRev, .maxCreateRev, "CreateRev")
+    (request.minModRevision, request.maxModRevision) = try bounds(line, .minModRev, .maxModRev, "ModRev")
     return request
+  }
+
+  /// The bounds of a revision filter. A value below 1 is no bound. `name` is part of etcdctl's error message.
+  private static func bounds(
+    _ line: ParsedLine, _ lowerFlag: FlagName, _ upperFlag: FlagName, _ name: String
+  ) throws(Failure) -> (Int64, Int64) {
+    let lower = max(try line.number(lowerFlag) ?? 0, 0)
+    let upper = max(try line.number(upperFlag) ?? 0, 0)
+    guard upper == 0 || lower <= upper else { throw .feature("getMin\(name)(=\(lower)) > getMax\(name)(=\(upper))") }
+    return (lower, upper)
   }
 
   static let consistency = Flag(.consistency, value: "l|s", "linearizable (l) or serializable (s) (default: l)")
