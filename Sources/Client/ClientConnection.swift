@@ -48,6 +48,8 @@ package final class ClientConnection {
   var isConnecting: Bool { if case .connecting = state { true } else { false } }
   /// The server's limit on the request size. Until the Hello arrives, this is the size that every server accepts.
   var requestBytesMax: Int {
+    // A gRPC server does not announce its limit, so the client's own replaces the default.
+    if isTranslated, let limit = endpoint.limits.requestBytesMax { return limit }
     guard let said = hello?.maxBodyBytes, said > 0 else { return FrameLimits.requestBodyBytes }
     return Int(UInt32(clamping: said))
   }

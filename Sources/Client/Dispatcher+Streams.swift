@@ -61,7 +61,8 @@ extension Dispatcher {
   /// Handles a response on a stream. Returns false if it belongs to no open stream.
   func handleStreamResponse(_ response: ResponseFrame, _ at: Int, _ now: Instant) -> Bool {
     guard let call = slots[at].streams[response.stream] else { return false }
-    if response.error == nil, !response.isEndOfStream {
+    let error = limits.error(in: response)
+    if error == nil, !response.isEndOfStream {
       call.consecutiveFailures = 0
       call.hasRenewedLogin = false
       call.received(response.body)
@@ -69,7 +70,7 @@ extension Dispatcher {
     }
     slots[at].streams[response.stream] = nil
     call.place = nil
-    if let error = response.error {
+    if let error {
       // The server discards further messages on the stream until the client ends it.
       slots[at].connection?.endStream(response.stream, call.method)
       if error.requiresLogin, !call.hasRenewedLogin, renewsLogin(at, call.frameEnd, now) {

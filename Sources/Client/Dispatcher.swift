@@ -254,6 +254,7 @@ package final class Dispatcher {
 
   private func send(_ operation: Operation, _ at: Int, _ now: Instant) {
     guard let connection = slots[at].connection else { return }
+    if let error = limits.error(sending: operation.body.count) { return fail(operation, .server(error)) }
     // The server would close the connection, which would fail the other requests on it.
     guard operation.body.count <= connection.requestBytesMax else {
       return fail(operation, .server(.requestTooLarge))
@@ -306,7 +307,7 @@ package final class Dispatcher {
     if handleProbeResponse(response, at, now) || handleStreamResponse(response, at, now) { return }
     // The response to an operation that has timed out is discarded.
     guard let operation = slots[at].inFlight.removeValue(forKey: response.stream) else { return }
-    guard let error = response.error else { return operation.succeed(response.body) }
+    guard let error = limits.error(in: response) else { return operation.succeed(response.body) }
     if error.requiresLogin, !operation.hasRenewedLogin, renewsLogin(at, operation.frameEnd, now) {
       operation.hasRenewedLogin = true
       retry(operation, after: .zero, now)

@@ -25,6 +25,7 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
   package internal(set) var identity: ClientIdentity?
   /// Nil if only the native protocol is used.
   var fallback: Fallback?
+  package internal(set) var limits = MessageLimits()
 
   /// The endpoint as it was given.
   public var description: String { text }

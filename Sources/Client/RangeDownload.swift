@@ -100,7 +100,7 @@ struct RangeDownload {
   private mutating func stream(
     _ connection: ClientConnection, _ whole: RangeResponse, _ take: ([KeyValue]) -> Bool
   ) throws(ClientError) -> Step {
-    _ = request.encoded().withUnsafeBytes { connection.submit(.rangeStream, encoded: $0) }
+    try submit(.rangeStream, request, connection)
     while true {
       let response = try receive(connection)
       let piece: RangeResponse
@@ -148,7 +148,7 @@ struct RangeDownload {
   }
 
   private func range(_ request: RangeRequest, _ connection: ClientConnection) throws(ClientError) -> RangeResponse {
-    _ = request.encoded().withUnsafeBytes { connection.submit(.range, encoded: $0) }
+    try submit(.range, request, connection)
     let response = try receive(connection)
     do {
       return try RangeResponse(response.body)
@@ -157,9 +157,15 @@ struct RangeDownload {
     }
   }
 
+  private func submit(_ method: Method, _ request: RangeRequest, _ connection: ClientConnection) throws(ClientError) {
+    let body = request.encoded()
+    if let error = connection.endpoint.limits.error(sending: body.count) { throw .server(error) }
+    _ = body.withUnsafeBytes { connection.submit(method, encoded: $0) }
+  }
+
   private func receive(_ connection: ClientConnection) throws(ClientError) -> ResponseFrame {
     let response = try connection.receive(deadline: timeout.map { Instant.now + $0 } ?? .never)
-    guard let error = response.error else { return response }
+    guard let error = connection.endpoint.limits.error(in: response) else { return response }
     // Discard the token, so that the next attempt logs in.
     if error.requiresLogin { endpoints[at].identity?.forget(connection.login.token) }
     throw .server(error)

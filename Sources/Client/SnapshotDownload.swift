@@ -27,7 +27,8 @@ package struct SnapshotPiece {
 }
 
 extension BlockingClient {
-  private static var pieceBytes: UInt32 { 256 << 10 }
+  /// Half of a response limit leaves room for the other fields.
+  private var pieceBytes: UInt32 { UInt32(max(1, min(256 << 10, (dispatcher.limits.responseBytesMax ?? .max) / 2))) }
   private static var pipelineDepth: Int { 4 }
 
   /// Downloads the snapshot `snapshotID` from `offset` to its end, or by default a new snapshot. `take` gets the chunks
@@ -49,9 +50,9 @@ extension BlockingClient {
       var request = SnapshotRequest()
       request.snapshotID = id
       request.offset = next
-      request.limit = BlockingClient.pieceBytes
+      request.limit = pieceBytes
       let at = next
-      next += UInt64(BlockingClient.pieceBytes)
+      next += UInt64(pieceBytes)
       dispatcher.submit(
         Operation(.snapshot, body: request.encoded(), kind: .read, deadline: deadline) { result in
           if !isOver { responses[at] = result }
@@ -65,13 +66,13 @@ extension BlockingClient {
       }
       let piece = try decode(try response.get()) { bytes throws(ProtoError) in try SnapshotPiece(bytes) }
       id = piece.snapshotID
-      guard piece.offset == wanted, piece.isLast || piece.bytes.count == Int(BlockingClient.pieceBytes) else {
+      guard piece.offset == wanted, piece.isLast || piece.bytes.count == Int(pieceBytes) else {
         throw .protocolViolation("a snapshot response does not match the requested range")
       }
       guard take(piece) else { return }
       if piece.isLast { break }
       wanted += UInt64(piece.bytes.count)
-      while next < wanted + UInt64(BlockingClient.pipelineDepth) * UInt64(BlockingClient.pieceBytes) { ask() }
+      while next < wanted + UInt64(BlockingClient.pipelineDepth) * UInt64(pieceBytes) { ask() }
     }
     release(id)
   }

@@ -59,9 +59,10 @@ package final class WatchSession {
     let watch = Watch(request, received: received, ended: ended)
     let message = request.encoded(from: watch.nextRevision)
     // The server would reject a request of this size, and the other watches would lose their stream.
-    guard message.count <= FrameLimits.requestBodyBytes else {
+    let serverError: StatusError? = message.count > FrameLimits.requestBodyBytes ? .requestTooLarge : nil
+    if let error = dispatcher.limits.error(sending: message.count) ?? serverError {
       watch.isOver = true
-      ended(.server(.requestTooLarge))
+      ended(.server(error))
       return watch
     }
     lastNumber += 1

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from harness.node import Node
 from harness.servers import environment
-from harness.testbed import TIMEOUT
-from launcher import FAST_ELECTIONS, Launcher, launching
+from harness.testbed import TIMEOUT, wait_for
+from launcher import FAST_ELECTIONS, Launcher, etcd, launching
 
 
 def command(node: Node, *words: str) -> list[str]:
@@ -146,3 +146,81 @@ def test_range_delete_warns_only_on_a_terminal_and_without_the_flag(member: Node
     assert delete("txn", stdin="\ndel del/a del/c --range\n\n\n") == ("SUCCESS\n\n2\n", "")
     output, warning = delete("del", "del/a", "del/c", terminal=True)
     assert output == "2\n" and "--range" in warning
+
+
+def test_a_request_above_the_limit_is_not_sent(member: Node) -> None:
+    # The request has 2 + 4 bytes for the key, and 2 + 100 for the value.
+    value, error = "x" * 100, "trying to send message larger than max (108 vs. 107)"
+    for done in (attempt(member, "put", "send", value, "--max-request-bytes=107"),
+                 attempt(member, "put", "send", value, ETCDCTL_MAX_REQUEST_BYTES="107"),
+                 attempt(member, "load", "-", "--max-request-bytes=107", stdin=json.dumps({"key": "send", "value": value}))):
+        assert done.returncode == 1 and error in done.stderr
+    assert member.read(b"send") is None
+    for limit in (108, 0, -1):
+        assert member.ctl("put", "send", value, f"--max-request-bytes={limit}") == "OK\n"
+    for words in (["get", value, "--prefix"], ["watch", value], ["lock", value]):
+        done = attempt(member, *words, "--max-request-bytes=100")
+        assert done.returncode != 0 and "trying to send message larger than max" in done.stderr, words
+
+
+def test_the_request_limit_can_be_raised_for_etcd(launcher: Launcher) -> None:
+    node = launcher.node().start(*FAST_ELECTIONS, "--max-request-bytes=4000000", program=etcd()).ready()
+    assert attempt(node, "put", "key", stdin="x" * 3_000_000).returncode == 1
+    assert attempt(node, "put", "key", "--max-request-bytes=4000000", stdin="x" * 3_000_000).stdout == "OK\n"
+    assert "received message larger than max" in attempt(node, "get", "key", "--max-recv-bytes=3000000").stderr
+
+
+def test_a_response_above_the_limit_fails_the_command(member: Node, large: list[str]) -> None:
+    size = len(subprocess.check_output(command(member, "get", *large, "-w", "protobuf"), env=environment()))
+    done = attempt(member, "get", *large, f"--max-recv-bytes={size - 1}")
+    assert (done.returncode, done.stdout, done.stderr) == (1, "", f"Error: grpc: received message larger than max ({size} vs. {size - 1})\n")
+    whole = member.ctl("get", *large)
+    assert member.ctl("get", *large, f"--max-recv-bytes={size}") == whole
+    assert member.ctl("get", *large, f"--max-recv-bytes={size // 2}", "--stream") == whole
+    for words in (["get", *large, "--stream"], ["dump", "--prefix=large/"], ["watch", *large, "--rev=1"]):
+        done = attempt(member, *words, "--max-recv-bytes=1000")
+        assert done.returncode != 0 and "received message larger than max" in done.stderr, words
+
+
+def test_a_snapshot_is_read_in_chunks_within_the_limit(member: Node, tmp_path: Path) -> None:
+    member.write(b"snapshot", os.urandom(100_000))
+    member.ctl("snapshot", "save", str(tmp_path / "file"), "--max-recv-bytes=40000")
+    member.ctl("snapshot", "status", str(tmp_path / "file"))
+
+
+@pytest.mark.parametrize(("words", "status", "error"), [
+    ("get key --max-request-bytes=11 --max-recv-bytes=10", 2, "recv limit (10 bytes) must be greater than send limit (11 bytes)"),
+    ("get key --max-recv-bytes=1k", 1, 'invalid argument "1k" for "--max-recv-bytes" flag'),
+    ("make-mirror {url} --max-txn-ops=-1", 1, 'invalid argument "-1" for "--max-txn-ops" flag'),
+])
+def test_invalid_limits(member: Node, words: str, status: int, error: str) -> None:
+    done = attempt(member, *words.format(url=member.url).split())
+    assert done.returncode == status and error in done.stderr
+
+
+@pytest.mark.parametrize(("flag", "transactions"), [
+    ("--max-txn-ops=128", 2), ("--max-txn-ops=60", 3), ("--max-txn-ops=150", 1), ("--max-txn-ops=0", 1), ("--max-request-bytes=1000", None),
+])
+def test_mirror_splits_a_revision_at_its_limits(launcher: Launcher, flag: str, transactions: int | None) -> None:
+    node = launcher.node().start(*FAST_ELECTIONS, "--max-txn-ops=150").ready()
+    puts = [{"request_put": {"key": b"from/%d" % number}} for number in range(150)]
+
+    def wait_for_copies(count: int) -> None:
+        wait_for(f"{count} copies", lambda: mirror.poll() is not None or int(node.ctl("get", "to/", "--prefix", "--count-only")) == count)
+        assert mirror.poll() is None
+
+    def revision() -> int:
+        return int(node.read_all().body["header"]["revision"])
+
+    node.retry("kv/txn", {"success": puts})
+    start = revision()
+    with subprocess.Popen(command(node, "make-mirror", node.url, "--prefix=from/", "--dest-prefix=to/", flag), env=environment()) as mirror:
+        try:
+            wait_for_copies(150)
+            copied = revision()
+            node.ctl("del", "from/", "--prefix")
+            wait_for_copies(0)
+        finally:
+            mirror.kill()
+    if transactions:
+        assert (copied - start, revision() - copied - 1) == (transactions, transactions)

@@ -52,9 +52,10 @@ enum GetCommand {
     }
   }
 
-  /// An unlimited range in key order is streamed if its pairs can be printed as they arrive.
+  /// An unlimited range in key order is streamed if its pairs can be printed as they arrive. With --max-recv-bytes
+  /// it is not, so that the limit applies to the whole range.
   private static func streamsByDefault(_ request: RangeRequest, _ options: GlobalOptions) -> Bool {
-    guard options.format == .simple, !options.isProtobuf else { return false }
+    guard options.format == .simple, !options.isProtobuf, options.limits.responseBytesMax == nil else { return false }
     if case .key = request.keys { return false }
     return request.limit == 0 && request.sortTarget == .key
   }

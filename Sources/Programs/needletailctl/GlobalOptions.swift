@@ -18,6 +18,8 @@ struct GlobalOptions {
     Flag(.hex, "print byte strings in hexadecimal, or IDs with -w fields and member -w json"),
     Flag(.dialTimeout, value: "DURATION", "connection timeout; 0s uses --command-timeout (default: 2s)"),
     Flag(.commandTimeout, value: "DURATION", "total timeout of a request (default: 5s)"),
+    Flag(.maxRequestBytes, value: "N", "maximum size of a request (default: the server's limit; 2 MiB with etcd)"),
+    Flag(.maxRecvBytes, value: "N", "maximum size of a response (default: 2 GiB)"),
     Flag(.debug, "accepted for compatibility; has no effect"),
     Flag(.keepaliveTime, value: "DURATION", "accepted for compatibility; has no effect"),
     Flag(.keepaliveTimeout, value: "DURATION", "accepted for compatibility; has no effect"),
@@ -44,6 +46,7 @@ struct GlobalOptions {
   let hex: Bool
   let dialTimeout: Duration
   let commandTimeout: Duration
+  let limits: MessageLimits
 
   /// `protobuf`: whether the command supports protobuf output. `connects`: whether it contacts a server.
   init(_ given: ParsedLine, protobuf: Bool = false, connects: Bool = true) throws(Failure) {
@@ -70,10 +73,31 @@ struct GlobalOptions {
     let dialTimeout = try line.duration(.dialTimeout) ?? .seconds(2)
     self.dialTimeout = dialTimeout == .zero ? commandTimeout : dialTimeout
     _ = try (line.duration(.keepaliveTime), line.duration(.keepaliveTimeout))
+    let limits = try GlobalOptions.limits(line)
+    self.limits = limits
     // This comes last because it may prompt for a password.
     let identity = connects ? try Caller.identity(line) : nil
     self.identity = identity
-    endpoints = security.secure(plain).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) }
+    endpoints = GlobalOptions.prepare(plain, identity, security, limits)
+  }
+
+  private static func prepare(
+    _ endpoints: [Endpoint], _ identity: ClientIdentity?, _ security: Security, _ limits: MessageLimits
+  ) -> [Endpoint] {
+    security.secure(endpoints).map { $0.called(by: identity).limited(to: limits).fallingBack(to: GRPCTranslator.self) }
+  }
+
+  /// A value below 1 selects the default. The error and its exit status are etcdctl's.
+  private static func limits(_ line: ParsedLine) throws(Failure) -> MessageLimits {
+    var limits = MessageLimits()
+    if let bytes = try line.number(.maxRequestBytes), bytes > 0 { limits.requestBytesMax = Int(clamping: bytes) }
+    if let bytes = try line.number(.maxRecvBytes), bytes > 0 { limits.responseBytesMax = Int(clamping: bytes) }
+    if let request = limits.requestBytesMax, let response = limits.responseBytesMax, request > response {
+      throw .message(
+        "gRPC message recv limit (\(response) bytes) must be greater than send limit (\(request) bytes)",
+        status: ExitStatus.badConnection)
+    }
+    return limits
   }
 
   /// The endpoints in the domain's SRV records. Nil without --discovery-srv, or if all of them are ignored as insecure.
@@ -93,7 +117,7 @@ struct GlobalOptions {
   /// Creates a client for other endpoints. They may belong to another cluster, so it takes its own credentials and TLS
   /// settings.
   func makeClient(of others: [Endpoint], as identity: ClientIdentity?, _ security: Security) -> BlockingClient {
-    makeClient(ready: security.secure(others).map { $0.called(by: identity).fallingBack(to: GRPCTranslator.self) })
+    makeClient(ready: GlobalOptions.prepare(others, identity, security, limits))
   }
 
   /// Creates a client for endpoints that already have their TLS settings and credentials.

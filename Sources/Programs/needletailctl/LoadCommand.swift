@@ -157,6 +157,9 @@ final class Loader {
     var request = PutRequestView()
     request.key = reader.key
     request.value = reader.value
+    if let error = connection.endpoint.limits.error(sending: request.encodedSize) {
+      throw .message("\(file.name), line \(file.lineCount): \(error.message)")
+    }
     var put = Put(line: lineNumber, place: file.lineCount, bytes: line.count)
     if connection.isTranslated { put.request = request.encoded() }
     linesInFlight[connection.submit(.put, request)] = put

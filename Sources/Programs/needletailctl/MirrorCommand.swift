@@ -16,6 +16,7 @@ extension Command {
       Flag(.destPrefix, value: "PREFIX", "replace --prefix with this prefix at the destination"),
       Flag(.noDestPrefix, "remove --prefix from the keys at the destination"),
       Flag(.rev, value: "REVISION", "skip the initial copy, and mirror changes from this revision"),
+      Flag(.maxTxnOps, value: "N", "maximum operations in a transaction; 0 is no limit (default: 128)"),
       Flag(.destUser, value: "NAME[:PASSWORD]", "user at the destination; --user applies only to the source"),
       Flag(.destPassword, value: "PASSWORD", "password at the destination; --dest-user is then only the name"),
       Flag(.destCacert, value: "FILE", "CA certificates that verify the destination; enables TLS"),
@@ -31,10 +32,12 @@ extension Command {
 
 /// One thread alternates between reading the source and writing the destination.
 private final class Mirror {
-  /// The limits of one transaction, which every server accepts by default.
-  private static let operationsMax = 128
-  private static let bytesMax = 1 << 20
+  /// An upper bound on the tags and lengths that an operation adds to its key and value.
+  private static let operationOverhead = 16
 
+  /// The limits of one transaction. Every server accepts their defaults, unless it is configured otherwise.
+  private let operationsMax: Int
+  private let bytesMax: Int
   private let source: BlockingClient
   private let destination: BlockingClient
   private let prefix: [UInt8]
@@ -46,6 +49,10 @@ private final class Mirror {
   init(_ line: ParsedLine) throws(Failure) {
     guard line.arguments.count == 1 else { throw .arguments("make-mirror takes one destination argument") }
     let options = try GlobalOptions(line)
+    let operations = try line.number(.maxTxnOps) ?? 128
+    guard operations >= 0 else { throw .badFlag(.maxTxnOps, line.bytes(.maxTxnOps) ?? [], "must not be negative") }
+    operationsMax = operations == 0 ? .max : Int(clamping: operations)
+    bytesMax = min(1 << 20, options.limits.requestBytesMax ?? .max)
     prefix = line.bytes(.prefix) ?? []
     let given = line.bytes(.destPrefix) ?? []
     guard given.isEmpty || !line.isOn(.noDestPrefix) else {
@@ -122,8 +129,8 @@ private final class Mirror {
     var part: [TxnOperation] = []
     var bytes = 0
     for operation in operations {
-      let size = if case .put(let put) = operation { put.key.count + put.value.count } else { 0 }
-      if part.count == Mirror.operationsMax || bytes + size > Mirror.bytesMax {
+      let size = Mirror.size(of: operation)
+      if part.count == operationsMax || bytes + size > bytesMax {
         try send(part)
         (part, bytes) = ([], 0)
       }
@@ -131,6 +138,14 @@ private final class Mirror {
       bytes += size
     }
     try send(part)
+  }
+
+  private static func size(of operation: TxnOperation) -> Int {
+    switch operation {
+    case .put(let put): operationOverhead + put.key.count + put.value.count
+    case .deleteRange(let delete): operationOverhead + delete.keys.bounds.key.count
+    default: operationOverhead
+    }
   }
 
   private func send(_ part: [TxnOperation]) throws(Failure) {

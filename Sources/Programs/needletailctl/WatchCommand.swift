@@ -156,6 +156,10 @@ private final class WatchLoop {
   }
 
   private func end(_ error: ClientError) {
+    // A size limit ends the watch without a response, whose reason `take` would print.
+    if case .server(let status) = error, status.code == .resourceExhausted {
+      StandardError.write("watch was canceled (\(status.message))\n")
+    }
     // In interactive mode, the other watches continue.
     if isInteractive, case .server = error { return }
     if isInteractive, case .compacted = error { return }
