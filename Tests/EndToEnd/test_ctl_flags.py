@@ -1,16 +1,19 @@
-"""The flags of etcdctl 3.5 to 3.7 work in needletailctl."""
+"""Every command and flag of etcdctl works in needletailctl, or the manual lists it as a difference."""
 
 import json
 import os
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness.node import Node
+from harness.node import Node, run
 from harness.servers import environment
 from harness.testbed import TIMEOUT, wait_for
 from launcher import FAST_ELECTIONS, Launcher, etcd, launching
+
+DIRECTORY = Path(__file__).parent
 
 
 def command(node: Node, *words: str) -> list[str]:
@@ -26,6 +29,34 @@ def member(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     """Each test uses keys with a prefix of its own."""
     with launching(programs, tmp_path_factory.mktemp("flags")) as launcher:
         yield launcher.node().start(*FAST_ELECTIONS).ready()
+
+
+def unsupported(ctl: Path, name: str, flags: list[str]) -> Iterator[str]:
+    """What is unknown or has no effect. Nothing here runs a command that connects to a server."""
+    words = ["version"] if name == "*" else name.split()
+    text = run(ctl, *words, *([] if words[0] == "completion" else ["--help"])).stdout
+    if not text:
+        yield name
+    for flag in flags:
+        *short, long = flag.removesuffix("=").split(",")
+        spelling = ", ".join([*short, long]) + (r" \S+" if flag.endswith("=") else "")
+        described = re.search(rf"^ +(?:-\w, )?{spelling}  +(.*)$", text, re.MULTILINE)
+        if not described or "no effect" in described[1]:
+            yield long if name == "*" else f"{name} {long}"
+
+
+def test_the_manual_lists_exactly_what_is_unsupported(programs: Path) -> None:
+    """The help is generated from the parser's tables, so it shows what is accepted."""
+    rows = [line.split(":") for line in (DIRECTORY / "data/etcdctl-flags.txt").read_text().splitlines() if not line.startswith("#")]
+    found = {item for name, flags in rows for item in unsupported(programs / "needletailctl", name, flags.split())}
+    manual = (DIRECTORY.parents[1] / "docs/reference/needletailctl.md").read_text()
+    table = manual.partition("### Unsupported commands and flags")[2].partition("\n#")[0]
+    cells = re.findall(r"^\| (`[^|]*)", table, re.MULTILINE)
+    assert found == {item for cell in cells for item in re.findall(r"`([^`]+)`", cell)}
+
+
+def test_options_lists_the_global_flags(programs: Path) -> None:
+    assert "--endpoints" in run(programs / "needletailctl", "options").stdout
 
 
 def test_member_commands_print_hexadecimal_ids_in_json(launcher: Launcher) -> None:

@@ -22,7 +22,7 @@ struct Command: Sendable {
     .userList,
     .userPasswd, .userGrantRole, .userRevokeRole, .roleAdd, .roleDelete, .roleGet, .roleList, .roleGrantPermission,
     .roleRevokePermission, .snapshotSave, .snapshotStatus, .snapshotRestore, .snapshotExport, .load, .dump, .makeMirror,
-    .completion, .version,
+    .completion, .options, .version,
   ]
 
   /// Runs if the arguments name no command. Prints the overview, or a group's commands if only the group is named.

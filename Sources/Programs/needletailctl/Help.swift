@@ -1,6 +1,14 @@
 // Generates help text from the tables that the parser uses.
 
+extension Command {
+  static let options = Command(
+    words: ["options"], usage: "", summary: "Shows the global flags"
+  ) { _ in StandardOutput.write(Help.globalFlags) }
+}
+
 enum Help {
+  static var globalFlags: String { section("GLOBAL FLAGS:", GlobalOptions.flags) }
+
   static func overview(of commands: [Command]) -> String {
     var text = """
       NAME:
@@ -19,7 +27,7 @@ enum Help {
     for command in commands {
       text += "  " + pad(command.name, width) + "  " + command.summary + "\n"
     }
-    text += "\n" + section("GLOBAL FLAGS:", GlobalOptions.flags)
+    text += "\n" + globalFlags
     text += """
 
       Each global flag has an environment variable: ETCDCTL_DIAL_TIMEOUT sets --dial-timeout.
@@ -38,7 +46,7 @@ enum Help {
       text += "\nDESCRIPTION:\n" + lines.map { $0.isEmpty ? "\n" : "  \($0)\n" }.joined()
     }
     if !command.flags.isEmpty { text += "\n" + section("FLAGS:", command.flags) }
-    return text + "\n" + section("GLOBAL FLAGS:", GlobalOptions.flags)
+    return text + "\n" + globalFlags
   }
 
   private static func section(_ title: String, _ flags: [Flag]) -> String {
