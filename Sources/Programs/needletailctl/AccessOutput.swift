@@ -33,12 +33,11 @@ enum AccessCommand {
 
 struct AccessOutput {
   let format: OutputFormat
-  let hex: Bool
 
   /// Rejects an unsupported format before anything is changed. `hasFields`: whether etcdctl supports the fields format
   /// for this response.
   init(_ options: GlobalOptions, hasFields: Bool = true) throws(Failure) {
-    (format, hex) = (options.format, options.hex)
+    format = options.format
     if format == .table { throw KeyValueOutput.noTable }
     if format == .fields, !hasFields { throw .feature("fields not supported as output format") }
   }
@@ -47,7 +46,7 @@ struct AccessOutput {
     let header = response.header ?? ResponseHeader()
     switch format {
     case .json: json(header) { _, _ in }
-    case .fields: FieldLines.header(header, hex: hex)
+    case .fields: FieldLines.header(header)
     default: StandardOutput.write(done + "\n")
     }
   }
@@ -67,7 +66,7 @@ struct AccessOutput {
     switch format {
     case .json: json(response.header) { AccessOutput.strings(member, response.names, &$0, &$1) }
     case .fields:
-      FieldLines.header(response.header, hex: hex)
+      FieldLines.header(response.header)
       StandardOutput.write { out in
         out.append("\"Roles\" :")
         for name in response.names {
@@ -95,7 +94,7 @@ struct AccessOutput {
         object.member("perm", &out) { JSONText.array(response.permissions, &$0, AccessOutput.json) }
       }
     case .fields:
-      FieldLines.header(response.header, hex: hex)
+      FieldLines.header(response.header)
       for permission in response.permissions { AccessOutput.fields(permission) }
     default:
       StandardOutput.write("Role \(name)\nKV Read:\n")

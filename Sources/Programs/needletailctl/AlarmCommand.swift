@@ -20,9 +20,7 @@ enum AlarmCommand {
     let client = options.makeClient()
     do {
       let response = try client.alarms()
-      if !options.printsProtobuf(of: client) {
-        AlarmOutput(format: options.format, hex: options.hex).show(response, hasHeader: true)
-      }
+      if !options.printsProtobuf(of: client) { AlarmOutput(format: options.format).show(response, hasHeader: true) }
     } catch {
       throw .client(error)
     }
@@ -43,7 +41,7 @@ enum AlarmCommand {
       // Drop the empty header's tag and length.
       return StandardOutput.write { out in all.encoded().dropFirst(2).withUnsafeBytes { out.append($0) } }
     }
-    AlarmOutput(format: options.format, hex: options.hex).show(all, hasHeader: false)
+    AlarmOutput(format: options.format).show(all, hasHeader: false)
   }
 
   private static func options(_ line: ParsedLine) throws(Failure) -> GlobalOptions {
@@ -56,7 +54,6 @@ enum AlarmCommand {
 /// The formats of etcdctl 3.4. The responses of `alarm disarm` are merged and have no header.
 struct AlarmOutput {
   let format: OutputFormat
-  var hex = false
 
   func show(_ response: AlarmResponse, hasHeader: Bool) {
     switch format {
@@ -72,10 +69,9 @@ struct AlarmOutput {
         object.close(&out)
       }
     case .fields:
-      if hasHeader { FieldLines.header(response.header, hex: hex) }
+      if hasHeader { FieldLines.header(response.header) }
       for alarm in response.alarms {
-        let member = FieldLines.id(alarm.memberID, hex: hex)
-        StandardOutput.write("\"MemberID\" : \(member)\n\"AlarmType\" : \(alarm.name)\n\n")
+        StandardOutput.write("\"MemberID\" : \(alarm.memberID)\n\"AlarmType\" : \(alarm.name)\n\n")
       }
     default:
       for alarm in response.alarms { StandardOutput.write("\(alarm)\n") }

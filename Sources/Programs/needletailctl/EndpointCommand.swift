@@ -47,7 +47,7 @@ enum EndpointCommand {
         failed = true
       }
     }
-    EndpointOutput(format: options.format, hex: options.hex).statuses(rows)
+    EndpointOutput(format: options.format).statuses(rows)
     if failed { throw .reported() }
   }
 
@@ -66,7 +66,7 @@ enum EndpointCommand {
         failure = error
       }
     }
-    EndpointOutput(format: options.format, hex: options.hex).hashes(rows)
+    EndpointOutput(format: options.format).hashes(rows)
     if let failure { throw .client(failure) }
   }
 

@@ -33,7 +33,6 @@ struct EndpointHash {
 
 struct EndpointOutput {
   let format: OutputFormat
-  var hex = false
 
   func statuses(_ rows: [EndpointStatus]) {
     switch format {
@@ -115,7 +114,7 @@ struct EndpointOutput {
       }
     case .fields:
       for row in rows {
-        FieldLines.header(row.response.header, hex: hex)
+        FieldLines.header(row.response.header)
         StandardOutput.write { out in
           out.append("\"Endpoint\" : ")
           out.appendQuoted(Array(row.endpoint.utf8))
@@ -157,7 +156,7 @@ struct EndpointOutput {
   }
 
   private func fields(_ row: EndpointStatus) {
-    FieldLines.header(row.status.header, hex: hex)
+    FieldLines.header(row.status.header)
     let status = row.status
     StandardOutput.write { out in
       out.append("\"Version\" : ")

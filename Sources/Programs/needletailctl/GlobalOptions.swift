@@ -15,7 +15,7 @@ struct GlobalOptions {
     Flag(
       .writeOut, short: "w", value: "FORMAT",
       "output format: simple, json, fields, table or protobuf (default: simple)"),
-    Flag(.hex, "print byte strings in hexadecimal, or IDs with -w fields and member -w json"),
+    Flag(.hex, "print byte strings in hexadecimal, or IDs with member -w json"),
     Flag(.dialTimeout, value: "DURATION", "connection timeout; 0s uses --command-timeout (default: 2s)"),
     Flag(.commandTimeout, value: "DURATION", "total timeout of a request (default: 5s)"),
     Flag(.maxRequestBytes, value: "N", "maximum size of a request (default: the server's limit; 2 MiB with etcd)"),

@@ -5,7 +5,7 @@ import NeedletailMessages
 
 struct KeyValueOutput {
   let format: OutputFormat
-  /// Prints bytes as \x.. escapes in the simple and table formats. Prints IDs in hexadecimal in the fields format.
+  /// Prints bytes as \x.. escapes in the simple and table formats. The other formats have their own encoding.
   var hex = false
   var valueOnly = false
   var countOnly = false
@@ -180,7 +180,7 @@ struct KeyValueOutput {
     }
   }
 
-  private func fields(_ header: ResponseHeader) { FieldLines.header(header, hex: hex) }
+  private func fields(_ header: ResponseHeader) { FieldLines.header(header) }
 
   func fields(_ pair: KeyValue, _ prefix: String) {
     StandardOutput.write { out in
@@ -190,7 +190,7 @@ struct KeyValueOutput {
       out.append("\"\(prefix)ModRevision\" : \(pair.modRevision)\n\"\(prefix)Version\" : \(pair.version)\n")
       out.append("\"\(prefix)Value\" : ")
       out.appendQuoted(pair.value)
-      out.append("\n\"\(prefix)Lease\" : \(FieldLines.lease(pair.lease, hex: hex))\n")
+      out.append("\n\"\(prefix)Lease\" : \(pair.lease)\n")
     }
   }
 
@@ -228,16 +228,11 @@ enum JSONMessages {
 
 /// Lines of the fields format that several commands print.
 enum FieldLines {
-  /// A member or cluster ID.
-  static func id(_ id: UInt64, hex: Bool) -> String { String(id, radix: hex ? 16 : 10) }
-
-  static func lease(_ id: Int64, hex: Bool) -> String { hex ? LeaseOutput.hex(id) : String(id) }
-
-  static func header(_ header: ResponseHeader, hex: Bool) {
+  static func header(_ header: ResponseHeader) {
     StandardOutput.write(
       """
-      "ClusterID" : \(id(header.clusterID, hex: hex))
-      "MemberID" : \(id(header.memberID, hex: hex))
+      "ClusterID" : \(header.clusterID)
+      "MemberID" : \(header.memberID)
       "Revision" : \(header.revision)
       "RaftTerm" : \(header.raftTerm)
 

@@ -97,7 +97,7 @@ enum LeaseCommand {
   ) throws(Failure) -> (BlockingClient, LeaseOutput) {
     let options = try GlobalOptions(line, protobuf: protobuf)
     if options.format == .table { throw KeyValueOutput.noTable }
-    return (options.makeClient(), LeaseOutput(format: options.format, isProtobuf: options.isProtobuf, hex: options.hex))
+    return (options.makeClient(), LeaseOutput(format: options.format, isProtobuf: options.isProtobuf))
   }
 
   private static func id(_ line: ParsedLine, _ usage: String) throws(Failure) -> Int64 {

@@ -8,7 +8,6 @@ struct LeaseOutput {
   /// Protobuf output contains only the header, as in etcdctl, whose lease response types encode as their embedded
   /// header.
   var isProtobuf = false
-  var hex = false
 
   static func hex(_ id: Int64) -> String {
     let digits = String(UInt64(bitPattern: id), radix: 16)
@@ -24,7 +23,7 @@ struct LeaseOutput {
         LeaseOutput.number("TTL", response.ttl, &object, &out)
         object.member("Error", &out) { $0.append("\"\"") }
       }
-    case .fields: fields(response.header, [response.id], [("TTL", response.ttl)])
+    case .fields: fields(response.header, [("ID", response.id), ("TTL", response.ttl)])
     default:
       StandardOutput.write("lease \(LeaseOutput.hex(response.id)) granted with TTL(\(response.ttl)s)\n")
     }
@@ -38,7 +37,7 @@ struct LeaseOutput {
         object.member("header", &out) { JSONMessages.header(response.header, &$0) }
         object.close(&out)
       }
-    case .fields: fields(response.header, [], [])
+    case .fields: fields(response.header, [])
     default: StandardOutput.write("lease \(LeaseOutput.hex(id)) revoked\n")
     }
   }
@@ -51,7 +50,7 @@ struct LeaseOutput {
         LeaseOutput.number("ID", response.id, &object, &out)
         LeaseOutput.number("TTL", response.ttl, &object, &out)
       }
-    case .fields: fields(response.header, [response.id], [("TTL", response.ttl)])
+    case .fields: fields(response.header, [("ID", response.id), ("TTL", response.ttl)])
     default:
       StandardOutput.write("lease \(LeaseOutput.hex(response.id)) keepalived with TTL(\(response.ttl))\n")
     }
@@ -68,7 +67,7 @@ struct LeaseOutput {
         object.member("keys", &out) { LeaseOutput.keys(response.keys, &$0) }
       }
     case .fields:
-      fields(response.header, [response.id], [("TTL", response.ttl), ("GrantedTTL", response.grantedTTL)])
+      fields(response.header, [("ID", response.id), ("TTL", response.ttl), ("GrantedTTL", response.grantedTTL)])
       for key in response.keys {
         StandardOutput.write { out in
           out.append("\"Key\" : ")
@@ -105,7 +104,7 @@ struct LeaseOutput {
           out.append("[" + response.ids.map { "{\"id\":\($0)}" }.joined(separator: ",") + "]")
         }
       }
-    case .fields: fields(response.header, response.ids, [])
+    case .fields: fields(response.header, response.ids.map { ("ID", $0) })
     default:
       StandardOutput.write("found \(response.ids.count) leases\n")
       for id in response.ids { StandardOutput.write(LeaseOutput.hex(id) + "\n") }
@@ -139,9 +138,8 @@ struct LeaseOutput {
     out.append("]")
   }
 
-  private func fields(_ header: ResponseHeader, _ ids: [Int64], _ numbers: [(String, Int64)]) {
-    FieldLines.header(header, hex: hex)
-    for id in ids { StandardOutput.write("\"ID\" : \(FieldLines.lease(id, hex: hex))\n") }
+  private func fields(_ header: ResponseHeader, _ numbers: [(String, Int64)]) {
+    FieldLines.header(header)
     for (name, value) in numbers { StandardOutput.write("\"\(name)\" : \(value)\n") }
   }
 }

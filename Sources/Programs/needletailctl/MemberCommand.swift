@@ -224,9 +224,9 @@ struct MemberOutput {
   }
 
   private func fields(_ response: MemberResponse) {
-    FieldLines.header(response.header, hex: hex)
+    FieldLines.header(response.header)
     for member in response.members {
-      StandardOutput.write("\"ID\" : \(FieldLines.id(member.id, hex: hex))\n\"Name\" : \"\(member.name)\"\n")
+      StandardOutput.write("\"ID\" : \(member.id)\n\"Name\" : \"\(member.name)\"\n")
       for url in member.peerURLs { StandardOutput.write("\"PeerURL\" : \"\(url)\"\n") }
       for url in member.clientURLs { StandardOutput.write("\"ClientURL\" : \"\(url)\"\n") }
       StandardOutput.write("\"IsLearner\" : \(member.isLearner)\n\n")

@@ -14,8 +14,8 @@ struct WatchOutput {
     case .json:
       StandardOutput.writeLine { out in json(response, &out) }
     case .fields:
-      let pairs = KeyValueOutput(format: .fields, hex: hex)
-      FieldLines.header(response.header, hex: hex)
+      let pairs = KeyValueOutput(format: .fields)
+      FieldLines.header(response.header)
       for event in response.events {
         StandardOutput.write("\"Type\" : \(WatchOutput.name(event.kind))\n")
         if let previous = event.prevKV { pairs.fields(previous, "Prev") }
