@@ -161,7 +161,12 @@ extension TransactionPointer {
     _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
   ) throws(DatabaseError) -> R {
     guard pointee.hasLent, bytes.count <= movableMax() else { return try body(bytes) }
-    return try Allocation.withTemporary(bytes.count) { (copy) throws(DatabaseError) in
+    // As `Allocation.withTemporary`, which another module could only call without specialization.
+    let large = bytes.count > 1024 ? try Allocation.heap(bytes.count) : nil
+    defer { large?.deallocate() }
+    return try withUnsafeTemporaryAllocation(byteCount: large == nil ? bytes.count : 0, alignment: 8) {
+      (small) throws(DatabaseError) in
+      let copy = UnsafeMutableRawBufferPointer(start: large ?? small.baseAddress, count: bytes.count)
       copy.copyMemory(from: bytes)
       return try body(UnsafeRawBufferPointer(copy))
     }
