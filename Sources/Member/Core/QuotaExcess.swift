@@ -18,10 +18,10 @@ struct QuotaExcess {
   mutating func installed() { growthIndex = 0 }
 
   /// The write for which an alarm is due, or 0. Call it after every change of the store.
-  mutating func update(bytesInUse: UInt64, isRemoving: Bool, hasAlarm: Bool) -> UInt64 {
+  mutating func update(bytesInUse: UInt64, isRemoving: Bool, hasAlarm: @autoclosure () -> Bool) -> UInt64 {
     // Deletions need some space too, but must not raise the alarm on behalf of a write that has fitted.
     if bytesInUse <= quotaBytes ?? .max { growthIndex = 0 }
     // A removal in progress may still free enough space.
-    return isRemoving || hasAlarm ? 0 : growthIndex
+    return growthIndex == 0 || isRemoving || hasAlarm() ? 0 : growthIndex
   }
 }

@@ -29,12 +29,8 @@ final class ApplyReports: Sendable {
   }
 
   /// Posts the result of `QuotaExcess.update`. It must precede the report of the same commit, so that the core's value is
-  /// never older than its applied index. Returns true if the caller must wake the consensus thread.
-  func post(excessIndex index: UInt64) -> Bool {
-    guard excess.load(ordering: .relaxed) != index else { return false }
-    excess.store(index, ordering: .sequentiallyConsistent)
-    return true
-  }
+  /// never older than its applied index. The caller then wakes the consensus thread.
+  func post(excessIndex index: UInt64) { excess.store(index, ordering: .sequentiallyConsistent) }
 
   // MARK: The consensus thread
 

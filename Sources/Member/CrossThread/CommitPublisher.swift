@@ -13,6 +13,7 @@ package final class CommitPublisher {
   private let quota: Quota
   private let log: (LogRecord) -> Void
   @exclusivity(unchecked) private var excess: QuotaExcess
+  @exclusivity(unchecked) private var postedExcess: UInt64 = 0
 
   package init(_ applier: Applier, _ inbox: MemberInbox, _ quota: Quota, log: @escaping (LogRecord) -> Void) {
     (self.applier, status, self.inbox, self.quota, self.log) = (applier, inbox.status, inbox, quota, log)
@@ -51,11 +52,14 @@ package final class CommitPublisher {
     publishUsage()
   }
 
-  private func publishUsage(releasing claims: Int = 0) {
+  @inline(__always) private func publishUsage(releasing claims: Int = 0) {
     let (used, isRemoving) = (applier.bytesInUse, status.isRemoving.load(ordering: .relaxed))
     quota.settle(claims, used: used)
     let index = excess.update(bytesInUse: used, isRemoving: isRemoving, hasAlarm: !status.alarms.kinds.isEmpty)
-    if inbox.reports.post(excessIndex: index) { inbox.wake() }
+    guard index != postedExcess else { return }
+    postedExcess = index
+    inbox.reports.post(excessIndex: index)
+    inbox.wake()
   }
 
   private func publishAlarms() throws(MVCCError) {

@@ -49,8 +49,8 @@ package struct ConnectionTable {
     now_ms = nt_coarse_milliseconds()
   }
 
-  /// How long the loop may sleep.
-  var sleep_ms: Int32 {
+  /// How long the loop may sleep. Mutating, because the caller would otherwise copy the whole table.
+  @inline(__always) mutating func sleep_ms() -> Int32 {
     if resumedCount > 0 { return 0 }
     // A closed connection has freed the budget, and the next batch resumes the calls that waited for it.
     if _slowPath(isMemoryShort), !group.memory.isExhausted { return 0 }

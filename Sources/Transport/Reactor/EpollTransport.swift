@@ -91,7 +91,7 @@ package struct EpollTransport: Transport {
 
   private mutating func poll() throws(ReactorError) {
     var n: Int32 = 0
-    let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
+    let sleep_ms = listeners.sleep_ms(table.sleep_ms(), table.now_ms)
     let polled_ns = busyPoll.wait(sleep_ms: SweepTimer.timeout(sleep_ms)) { [epoll, events] in
       n = nt_epoll_wait(epoll, events, Int32(EpollTransport.eventCapacity), $0)
       return n != 0

@@ -114,7 +114,7 @@ package struct RingTransport: Transport {
   package mutating func wait() throws(ReactorError) -> Bool {
     if table.hasStopped { return false }
     nt_ring_publish_buffers(ring)
-    let sleep_ms = listeners.sleep_ms(table.sleep_ms, table.now_ms)
+    let sleep_ms = listeners.sleep_ms(table.sleep_ms(), table.now_ms)
     var rc: Int32 = 0
     // Wait at most 1 ms if a submission must be retried. The failed submission produces no completion to end the wait,
     // and it may have been the timer's poll.
