@@ -27,7 +27,7 @@ enum UncaughtException {
     // Several threads may fail at once.
     while isExiting.exchange(true, ordering: .relaxed) { sleep(1) }
     munmap(spare, spareBytes)
-    printToStderr("Error: \(BenchError.noMemory("rocksdb cannot allocate memory"))")
+    printToStderr("Error: \(BenchError.noMemory("rocksdb cannot allocate memory within `ulimit -d` or `ulimit -v`"))")
     Interrupt.exit(status: 1)
   }
 }
