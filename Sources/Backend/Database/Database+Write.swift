@@ -80,8 +80,10 @@ extension Database {
   @inline(__always) private func leaveRole(syncs: Bool) {
     writer.batchPhase = .closed
     publishStatistics(&writer)
-    if let turns { leaveTurn(turns, syncs: syncs) }
+    let mustSync = if let turns { leaveTurn(turns, syncs: syncs) } else { false }
     unlockRoleAndWriter()
+    // As in the background, an error that latches the writer is reported by the next update.
+    if _slowPath(mustSync) { try? checkpoint() }
   }
 
   /// For the holder of the role.

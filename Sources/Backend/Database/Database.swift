@@ -96,6 +96,9 @@ public final class Database: @unchecked Sendable {
     self.store = store
     self.path = path
     self.options = options
+    // Opening makes many small allocations, and its bitmaps grow with the file. Under `ulimit -v`, the mapping of the
+    // file has just needed more room than that.
+    if MemoryLimit.data != nil { try Allocation.checkRoom(3 * Allocation.smallAllocations + Int(store.size >> 12)) }
     let opened = try Self.createOrRecover(store, participant, path: path, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID

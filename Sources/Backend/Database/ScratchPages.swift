@@ -61,7 +61,7 @@ final class ScratchPages {
   /// Adds a slab, unless that would leave the process less than `headroom` bytes.
   func grow(leaving headroom: Int) throws(DatabaseError) {
     // Short programs need only the first slab, and should not pay for the check.
-    if memory.count > 0 { try Allocation.checkRoom(memory.nextSlabBytes + headroom) }
+    if memory.count > 0 || Allocation.isLimited { try Allocation.checkRoom(memory.nextSlabBytes + headroom) }
     try memory.grow()
   }
 

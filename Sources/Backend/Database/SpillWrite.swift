@@ -17,16 +17,8 @@ final class SpillWrite: @unchecked Sendable {
   init(_ runs: [PageRun], to store: any PageStore) {
     self.runs = runs
     self.store = store
-    if store.allowsBackgroundWrites, Self.hasRoomForThread { thread = try? Thread("spill") { self.write() } }
+    if store.allowsBackgroundWrites, Allocation.hasRoomForThread { thread = try? Thread("spill") { self.write() } }
     if thread == nil { write() }
-  }
-
-  /// The thread's stack must not take the memory that the batch has left for its lists. glibc sizes it by `ulimit -s`.
-  private static var hasRoomForThread: Bool {
-    var stack = rlimit()
-    getrlimit(__rlimit_resource_t(RLIMIT_STACK.rawValue), &stack)
-    let bytes = stack.rlim_cur > 1 << 32 ? 32 << 20 : Int(stack.rlim_cur)
-    return Allocation.hasRoom(bytes + 4 * Allocation.smallAllocations)
   }
 
   private func write() {

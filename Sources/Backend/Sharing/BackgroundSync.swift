@@ -27,6 +27,7 @@ final class BackgroundSync: @unchecked Sendable {
 
   /// False if no thread can be started.
   func start() -> Bool {
+    guard !Allocation.isLimited || Allocation.hasRoomForThread else { return false }
     // Start the thread with all signals but faults blocked, so that they go to the embedding program's threads.
     var (all, before) = (sigset_t(), sigset_t())
     sigfillset(&all)

@@ -74,10 +74,13 @@ extension Database {
   }
 
   /// Under the writer lock, after an update. `syncs`: the caller is about to make it durable.
-  @inline(never) func leaveTurn(_ turns: WriterTurns, syncs: Bool) {
+  /// Returns true if the caller must sync, because no background thread can be started. Other writers wait until then.
+  @inline(never) func leaveTurn(_ turns: WriterTurns, syncs: Bool) -> Bool {
     turns.lock.noteUpdate(isOpen: false)
     endTurnIfIdle(&writer)
-    if !syncs { scheduleSync(turns, &writer) }
+    guard !syncs else { return false }
+    scheduleSync(turns, &writer)
+    return writer.turn.isHeld && !writer.turn.hasSyncThread
   }
 
   /// Takes the turn and increments `reservations`. The turn is kept until the caller decrements that count.

@@ -17,7 +17,7 @@ package enum Allocation {
   }
 
   /// Calls `body` with memory that is on the stack if it is small.
-  @inline(__always) package static func withTemporary<R>(
+  @inline(__always) static func withTemporary<R>(
     _ bytes: Int, _ body: (UnsafeMutableRawBufferPointer) throws(DatabaseError) -> R
   ) throws(DatabaseError) -> R {
     if _fastPath(bytes <= 1024) { return try withUnsafeTemporaryAllocation(byteCount: bytes, alignment: 8, body) }
@@ -37,6 +37,16 @@ package enum Allocation {
 
   static func checkRoom(_ bytes: Int) throws(DatabaseError) {
     guard !isMadeToFail(), hasRoom(bytes) else { throw failure(bytes) }
+  }
+
+  /// Whether `ulimit -d` or `ulimit -v` is set. It is cheaper than `hasRoom`.
+  static var isLimited: Bool { MemoryLimit.data != nil || FileMapping.addressSpaceLimit != nil }
+
+  /// An optional thread's stack must not take the memory that is left for small allocations. glibc sizes it by `ulimit -s`.
+  static var hasRoomForThread: Bool {
+    var stack = rlimit()
+    getrlimit(__rlimit_resource_t(RLIMIT_STACK.rawValue), &stack)
+    return hasRoom((stack.rlim_cur > 1 << 32 ? 32 << 20 : Int(stack.rlim_cur)) + 4 * smallAllocations)
   }
 
   /// `checkRoom` for an array of that size, unless it is small.

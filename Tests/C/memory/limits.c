@@ -119,10 +119,48 @@ static void many_databases_open_under_a_data_limit(void) {
   }
 }
 
+/* Every commit starts a thread for its sync, if there is room for the stack. */
+static void open_until_an_error(long room) {
+  limit(RLIMIT_DATA, room);
+  for (int i = 0, code = NT_OK; code == NT_OK; i++) {
+    char path[40];
+    nt_db *db;
+    nt_txn *txn;
+    sprintf(path, "%ld-%d", room, i);
+    if ((code = try_open(path, NT_CREATE | NT_TAKE_TURNS, &db)) != NT_OK) break;
+    OK(nt_begin(db, NT_WRITE | NT_NO_SYNC, &txn));
+    if ((code = nt_put(txn, NULL, text("key"), text("value"), 0)) == NT_OK) OK(nt_commit(txn));
+  }
+  CHECK(errno == ENOMEM && strstr(nt_last_error(), "ulimit -d"));
+  _exit(0);
+}
+
+static void no_limit_kills_a_program_that_opens_databases(void) {
+  srand((unsigned)seed);
+  for (long room = MIB; room < 16 * MIB; room += MIB / 4 + rand() % (MIB / 2)) {
+    int status;
+    pid_t child = fork();
+    if (child == 0) open_until_an_error(room);
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+  }
+}
+
+/* Without its sync, the first writer would keep the turn for ever. */
+static void a_commit_syncs_itself_without_room_for_a_thread(void) {
+  nt_db *first, *second;
+  OK(try_open("db", NT_CREATE | NT_TAKE_TURNS, &first));
+  OK(try_open("db", NT_TAKE_TURNS, &second));
+  limit(RLIMIT_DATA, 4 * MIB);
+  store(first, "key", "1");
+  nt_txn *txn = begin(second, NT_WRITE | NT_TIMED);
+  CHECK(holds(txn, NULL, "key", "1"));
+}
+
 static const test limit_tests[] = {
     TEST(no_limit_kills_a_transaction_of_small_values),  TEST(no_limit_kills_a_transaction_of_one_page_values),
     TEST(no_limit_kills_a_transaction_of_medium_values), TEST(no_limit_kills_a_transaction_of_a_large_value),
     TEST(no_limit_kills_a_transaction_with_a_long_key),  TEST(a_large_value_is_copied_once),
-    TEST(many_databases_open_under_a_data_limit),        {0}};
+    TEST(many_databases_open_under_a_data_limit),        TEST(no_limit_kills_a_program_that_opens_databases),
+    TEST(a_commit_syncs_itself_without_room_for_a_thread), {0}};
 
 const test *const test_lists[] = {limit_tests, NULL};
