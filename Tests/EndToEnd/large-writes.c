@@ -29,7 +29,7 @@ static long bytes_read(void) {
 /* The kernel records no peak of RssAnon, and the peak may lie inside a commit. */
 static void *sample_peak(void *result) {
   for (long *peak_kib = result; is_sampling; usleep(1000)) {
-    long kib = anonymous_kib();
+    long kib = status_kib("RssAnon");
     if (kib > *peak_kib) *peak_kib = kib;
   }
   return NULL;
@@ -103,7 +103,7 @@ int main(int argc, char **argv) {
   /* The buffer must be resident before the baseline is taken. */
   value_of(0);
   nt_db *db = open_db(argv[1]);
-  long baseline_kib = anonymous_kib();
+  long baseline_kib = status_kib("RssAnon");
   for (char **step = argv + 5; *step; step++) {
     long peak_kib = baseline_kib, read_before = bytes_read();
     pthread_t sampler;
@@ -113,7 +113,7 @@ int main(int argc, char **argv) {
     is_sampling = 0;
     CHECK(pthread_join(sampler, NULL) == 0);
     printf("{\"peak\": %ld, \"kept\": %ld, \"read\": %ld}\n", (peak_kib - baseline_kib) * 1024,
-           (anonymous_kib() - baseline_kib) * 1024, bytes_read() - read_before);
+           (status_kib("RssAnon") - baseline_kib) * 1024, bytes_read() - read_before);
   }
   OK(nt_close(db));
   return 0;
