@@ -10,7 +10,8 @@ STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
 # The tests have a build directory of their own, because these flags change every object. .ci/swiftc selects the modules to optimise.
 # An optimised build omits `assert` unless -assert-config says otherwise.
 BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --build-tests -c release \
-              -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug
+              -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug \
+              -Xswiftc -DTEST_CLOCK
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
 LONG_TESTS = $(shell grep '^[/A-Z]' .ci/long-tests | paste -sd '|')

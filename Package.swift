@@ -234,7 +234,8 @@ let package = Package(
 
     // One directory of tests per module, and their shared helpers.
     .target(
-      name: "TestSupport", dependencies: ["CUring"], path: "Tests/Support", exclude: ["certificates.sh"],
+      name: "TestSupport", dependencies: ["CUring", "NeedletailThreads", "NeedletailTransport"], path: "Tests/Support",
+      exclude: ["certificates.sh"],
       swiftSettings: settings),
     tests("Threads", dependencies: ["CNeedletail", "NeedletailThreads"]),
     tests(

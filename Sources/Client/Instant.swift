@@ -33,7 +33,7 @@ package struct Instant: Comparable, Sendable {
     if self == .never { return -1 }
     if self <= now { return 0 }
     let milliseconds = (nanoseconds - now.nanoseconds - 1) / 1_000_000 + 1
-    return Int32(clamping: milliseconds)
+    return ClockOffset.timeout(ms: Int32(clamping: milliseconds))
   }
 }
 

@@ -94,21 +94,24 @@ extension Router {
   @inline(never)
   mutating func resumeRanges(_ table: inout ConnectionTable) {
     fillSlots(&table)
-    guard calls.ranges.beginCheck(now_ns: calls.now_ns) else { return }
+    let timeouts = calls.context.rangeTimeouts
+    guard calls.ranges.beginCheck(now_ns: calls.now_ns, timeouts) else { return }
     for range in calls.ranges.queue.waiting {
-      if let error = range.expiry(now_ns: calls.now_ns) { abort(range, error, &table) }
+      if let error = range.expiry(now_ns: calls.now_ns, timeouts) { abort(range, error, &table) }
     }
     for range in calls.ranges.queue.running { range.recordProgress() }
-    while let range = longestUnreadRange() {
+    while let range = longestUnreadRange(timeouts) {
       abort(range, .responseNotRead, &table)
       fillSlots(&table)
     }
   }
 
   /// Among the unread responses whose slot another request waits for.
-  private func longestUnreadRange() -> ChunkedRange? {
-    calls.ranges.queue.running.filter { $0.progress.hasStopped && calls.ranges.queue.wantsSlot(of: $0.client) }
-      .max { $0.progress.idleChecks < $1.progress.idleChecks }
+  private func longestUnreadRange(_ timeouts: RangeTimeouts) -> ChunkedRange? {
+    calls.ranges.queue.running.filter {
+      $0.progress.hasStopped(timeouts) && calls.ranges.queue.wantsSlot(of: $0.client)
+    }
+    .max { $0.progress.idleChecks < $1.progress.idleChecks }
   }
 
   private mutating func fillSlots(_ table: inout ConnectionTable) {

@@ -1,10 +1,10 @@
 // A reactor's handler. It detects each connection's protocol from the first bytes, and passes the connection's events
 // to that protocol's frontend.
-import CNeedletail
 import Glibc
 import Logging
 import NeedletailMember
 import NeedletailServices
+import NeedletailThreads
 import NeedletailTransport
 
 package struct Router: Handler {
@@ -192,7 +192,7 @@ package struct Router: Handler {
   /// Writes stream messages to their connections, within a time limit per turn. One change can produce tens of
   /// thousands of messages, which must not delay responses.
   private mutating func deliver(_ table: inout ConnectionTable) {
-    let end_ns = nt_nanoseconds() + DeliveryQueue.turn_ns
+    let end_ns = monotonicNanoseconds() + DeliveryQueue.turn_ns
     while let (delivery, range) = deliveries.next() {
       let items = delivery.items[range]
       guard let stream = items.first?.stream else { continue }
@@ -202,7 +202,7 @@ package struct Router: Handler {
         connection.pointee.deferredResponses -= items.reduce(0) { $0 + $1.requestsConsumed }
         deliver(items, of: delivery, connection)
       }
-      if nt_nanoseconds() >= end_ns { return }
+      if monotonicNanoseconds() >= end_ns { return }
     }
   }
 

@@ -64,7 +64,7 @@ final class ConsensusThread: NodeDriver, @unchecked Sendable {
   }
 
   private static func now() -> Instant {
-    Instant(monotonic_ns: monotonicNanoseconds(), boot_ns: bootNanoseconds(), wall_s: time(nil))
+    Instant(monotonic_ns: monotonicNanoseconds(), boot_ns: bootNanoseconds(), wall_s: wallSeconds())
   }
 
   private func run() {

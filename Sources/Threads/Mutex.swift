@@ -55,8 +55,10 @@ package struct Condition: ~Copyable, @unchecked Sendable {
 
   /// Waits at most until `monotonicNanoseconds` reaches `until_ns`. False on timeout.
   package borrowing func wait(_ mutex: borrowing PlainMutex, until_ns: UInt64) -> Bool {
-    var end = timespec(tv_sec: Int(until_ns / 1_000_000_000), tv_nsec: Int(until_ns % 1_000_000_000))
-    return pthread_cond_timedwait(condition, mutex.mutex, &end) == 0
+    let wake_ns = ClockOffset.wakeTime(for: until_ns)
+    let kernel_ns = wake_ns - min(wake_ns, ClockOffset.ns)
+    var end = timespec(tv_sec: Int(kernel_ns / 1_000_000_000), tv_nsec: Int(kernel_ns % 1_000_000_000))
+    return pthread_cond_timedwait(condition, mutex.mutex, &end) == 0 || wake_ns < until_ns
   }
 
   /// Wakes one waiter.

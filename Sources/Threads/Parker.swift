@@ -45,7 +45,8 @@ package struct Parker: ~Copyable, @unchecked Sendable {
     while word.pointee.load(ordering: .relaxed) == Parker.asleep {
       let now = until_ns == .max ? 0 : monotonicNanoseconds()
       guard now < until_ns else { break }
-      nt_futex_wait(address, Parker.asleep, until_ns == .max ? -1 : Int64(clamping: until_ns - now))
+      let timeout_ns = until_ns == .max ? -1 : Int64(clamping: ClockOffset.wakeTime(for: until_ns) - now)
+      nt_futex_wait(address, Parker.asleep, timeout_ns)
     }
     // This also consumes a wakeup that has just arrived. The exchange acquires, so the caller sees its work.
     _ = word.pointee.exchange(Parker.awake, ordering: .acquiringAndReleasing)

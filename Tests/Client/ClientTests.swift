@@ -2,6 +2,7 @@
 
 import FakeServer
 import NeedletailClient
+import TestSupport
 import Testing
 
 @Suite struct ClientTests {
@@ -53,15 +54,18 @@ import Testing
   }
 
   /// The client's thread sleeps without a deadline, and has to learn of the one that the call brings.
-  @Test(.timeLimit(.minutes(1))) func anUnansweredCallTimesOutEvenIfItsConnectionWasIdleWithNoTimerPending()
-    async throws
-  {
+  @Test(.testClock, .timeLimit(.minutes(1)))
+  func anUnansweredCallTimesOutEvenIfItsConnectionWasIdleWithNoTimerPending() async throws {
     let server = try FakeServer()
     defer { server.stop() }
-    let client = try await idleClient(of: server, timeout: .seconds(1))
+    let client = try await idleClient(of: server, timeout: .seconds(3_600))
     // Until the first call's deadline has passed, the thread would wake for that one.
-    try await Task.sleep(for: .seconds(1))
-    server.onRequest { _ in .ignore }
+    TestClock.advance(ms: hour_ms)
+    try await Task.sleep(for: .milliseconds(50))
+    server.onRequest { _ in
+      TestClock.advance(ms: hour_ms)
+      return .ignore
+    }
     await #expect(throws: ClientError.deadlineExceeded("")) { try await client.get("a") }
     #expect(server.connectionCount == 1)
   }
@@ -132,15 +136,7 @@ import Testing
 /// A client that has set "a" to "1" and whose thread has had time to fall asleep, so that the next call writes its own request.
 private func idleClient(of server: FakeServer, timeout: Duration) async throws -> Client {
   let client = try Client(endpoints: [server.endpoint], timeout: timeout)
-  // On a busy machine a short timeout may expire for this call, too.
-  for attempt in 1...5 {
-    do {
-      try await client.put("a", "1")
-      break
-    } catch {
-      guard case .deadlineExceeded = error, attempt < 5 else { throw error }
-    }
-  }
+  try await client.put("a", "1")
   try await Task.sleep(for: .milliseconds(50))
   return client
 }

@@ -3,11 +3,15 @@
 import FakeServer
 import NeedletailClient
 import NeedletailTransport
+import TestSupport
 import Testing
 
-private func makeClient(_ servers: [FakeServer], timeout: Duration = .seconds(20)) -> BlockingClient {
+/// A call fails as unreachable after `dialTimeout`.
+private func makeClient(
+  _ servers: [FakeServer], timeout: Duration = .seconds(20), dialTimeout: Duration = .seconds(20)
+) -> BlockingClient {
   var options = DispatcherOptions()
-  options.dialTimeout = .seconds(2)
+  options.dialTimeout = dialTimeout
   options.patience = .milliseconds(50)
   options.startIndex = 0
   // These servers fail every request. A health check would divert the calls that must meet the failure.
@@ -130,7 +134,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     var results: [Result<[UInt8], ClientError>] = []
     var options = DispatcherOptions()
     options.startIndex = 0
-    options.dialTimeout = .seconds(2)
+    options.dialTimeout = .seconds(20)
     options.checkInterval = nil
     let dispatcher = Dispatcher([deaf.endpoint, alive.endpoint], options)
     let deadline = Instant.now + .seconds(20)
@@ -166,7 +170,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(alive.contents.count == done)
   }
 
-  @Test func theClientRetriesReadsButNotWritesAfterAnUnavailableError() throws {
+  @Test(.testClock) func theClientRetriesReadsButNotWritesAfterAnUnavailableError() throws {
     let (busy, alive) = (try FakeServer(), try FakeServer())
     defer {
       busy.stop()
@@ -178,7 +182,12 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(!busy.received.isEmpty)
     let alone = makeClient([busy])
     #expect(throws: ClientError.server(.noLeader)) { try alone.put(put("a", "v")) }
-    alone.timeout = .seconds(2)
+    // The client has seen the first rejection when it retries.
+    alone.timeout = .seconds(3_600)
+    busy.onRequest { [requests = Counter()] _ in
+      if requests.next() == 2 { TestClock.advance(ms: hour_ms) }
+      return .fail(.unavailable, "etcdserver: no leader")
+    }
     #expect(throws: ClientError.deadlineExceeded("etcdserver: no leader")) { try alone.range(get("a")) }
   }
 
@@ -200,7 +209,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
   @Test func theUnreachableErrorNamesEveryEndpoint() throws {
     let servers = try (0..<2).map { _ in try FakeServer() }
     for server in servers { server.stop() }
-    let client = makeClient(servers)
+    let client = makeClient(servers, dialTimeout: .seconds(2))
     do {
       _ = try client.range(get("a"))
       Issue.record("an answer came from nowhere")
@@ -237,7 +246,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     for at in 0..<4 { _ = try client.put(put("k\(at)", "v")) }
     #expect(alive.contents.count == 4)
     do {
-      _ = try makeClient([stranger]).put(put("a", "v"))
+      _ = try makeClient([stranger], dialTimeout: .seconds(2)).put(put("a", "v"))
       Issue.record("an answer came from nowhere")
     } catch {
       guard case .unreachable(let why) = error else {
@@ -252,7 +261,7 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     let (alive, dead) = (try FakeServer(), try FakeServer())
     defer { alive.stop() }
     dead.stop()
-    let responses = makeClient([alive, dead]).callAll(.status)
+    let responses = makeClient([alive, dead], dialTimeout: .seconds(2)).callAll(.status)
     #expect(try StatusResponse(responses[0].result.get()).raftIndex == 23)
     guard case .failure(.unreachable) = responses[1].result else {
       Issue.record("\(responses[1].result)")

@@ -181,7 +181,7 @@ private let put = PutRequest(key: [1], value: [2])
 }
 
 /// Counts on one thread.
-private final class Counter: @unchecked Sendable {
+final class Counter: @unchecked Sendable {
   private var count = 0
 
   func next() -> Int {

@@ -12,6 +12,7 @@ from benchrun import Bench
 from harness import crashes
 from harness.catalog import DIRECTORY, SCRIPTS
 from harness.certificates import make_certificates
+from harness.clock import Clock
 from harness.servers import new_crashes
 from harness.skips import skip_plugin
 from launcher import Launcher, launching
@@ -103,6 +104,18 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def launcher(programs: Path, tmp_path: Path) -> Iterator[Launcher]:
     with launching(programs, tmp_path) as started:
+        yield started
+
+
+@pytest.fixture
+def clock(tmp_path: Path) -> Clock:
+    return Clock(tmp_path)
+
+
+@pytest.fixture
+def clocked_launcher(tools: Path, tmp_path: Path, clock: Clock) -> Iterator[Launcher]:
+    """Starts servers from the build with assertions, which follow `clock`."""
+    with launching(tools, tmp_path, clock) as started:
         yield started
 
 

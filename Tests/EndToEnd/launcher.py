@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from harness.clock import Clock
 from harness.node import Node, check_databases, run
 from harness.ports import Ports
 from harness.servers import debian_etcd
@@ -29,8 +30,8 @@ def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, An
 
 
 class Launcher:
-    def __init__(self, programs: Path, root: Path, cleanup: ExitStack) -> None:
-        self.programs, self.root, self.cleanup = programs, root, cleanup
+    def __init__(self, programs: Path, root: Path, cleanup: ExitStack, clock: Clock | None = None) -> None:
+        self.programs, self.root, self.cleanup, self.clock = programs, root, cleanup, clock
         self.ports = cleanup.enter_context(closing(Ports()))
         self.nodes: list[Node] = []
         # The working directory of every process.
@@ -42,6 +43,8 @@ class Launcher:
         node = Node(self.programs / "needletail", self.root, name, self.ports, scheme=scheme, peer_scheme=peer_scheme)
         node.cwd, node.directory = self.directory, str(self.directory / f"{name}.data")
         node.settings["initial-cluster"] = f"{name}={node.peer_url}"
+        if self.clock:
+            node.variables |= self.clock.variables
         self.nodes.append(node)
         self.cleanup.callback(node.close)
         return node
@@ -64,9 +67,9 @@ class Launcher:
 
 
 @contextmanager
-def launching(programs: Path, root: Path) -> Iterator[Launcher]:
+def launching(programs: Path, root: Path, clock: Clock | None = None) -> Iterator[Launcher]:
     """When the block ends, kills every server and checks its database."""
     with ExitStack() as cleanup:
-        launcher = Launcher(programs, root, cleanup)
+        launcher = Launcher(programs, root, cleanup, clock)
         yield launcher
     check_databases(programs / "needletail", launcher.nodes)

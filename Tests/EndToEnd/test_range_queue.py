@@ -18,6 +18,7 @@ from frontends import (
     BROKEN, DEADLINE_EXCEEDED, FRONTENDS, PERMISSION_DENIED, Call, Connect, Counts, Frontend, OverGRPC, OverHTTP, OverNative,
     each_binary_frontend, each_frontend, wait_for_in_flight)
 from harness import OK, RESOURCE_EXHAUSTED, UNAVAILABLE, wait_for
+from harness.clock import HOUR, Clock
 from harness.node import Node
 from harness.ports import Ports
 from harness.servers import LONG_REQUEST_TIMEOUT
@@ -28,14 +29,16 @@ from launcher import Launcher, launching
 from reading import KIB, MIB, Native, each_reactor, random_values, start
 from replica.testbed import prefix, revision
 
-SLOTS, SLOTS_PER_CONNECTION, PLACES_PER_CONNECTION, UNREAD_SECONDS = 64, 48, 1_024, 2
+SLOTS, SLOTS_PER_CONNECTION, PLACES_PER_CONNECTION = 64, 48, 1_024
+# With a test's clock, the server checks the ranges at this interval. A response loses its slot after ten checks without a read.
+CHECK_SECONDS, UNREAD_CHECKS = HOUR // 10, 10
 RANGE, RANGE_STREAM = "KV.Range", "KV.RangeStream"
 VALUE_BYTES = 10_000
 # 5 MB, which exceeds the 4 MiB up to which a range needs no slot.
 LIST, LIST_KEYS = prefix(b"m/a/"), 500
 # Twice as much, so that the sockets of a client that does not read cannot hold it.
 LONG_LIST, LONG_LIST_KEYS = prefix(b"m/"), 1_000
-FLAGS = ("--reactors=1", "--bcrypt-cost=4")
+FLAGS = ("--reactors=1", "--bcrypt-cost=4", "--grpc-keepalive-interval=0")
 
 
 def fill(node: Node) -> Node:
@@ -50,7 +53,9 @@ def start_filled(launcher: Launcher, *flags: str) -> Node:
 
 @pytest.fixture(scope="module")
 def shared_node(tools: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with launching(tools, tmp_path_factory.mktemp("queue")) as launcher:
+    """No test advances its clock, so no response loses its slot."""
+    folder = tmp_path_factory.mktemp("queue")
+    with launching(tools, folder, Clock(folder)) as launcher:
         yield start_filled(launcher)
 
 
@@ -65,12 +70,6 @@ def node(shared_node: Node) -> Iterator[Node]:
 def stack() -> Iterator[ExitStack]:
     with ExitStack() as created:
         yield created
-
-
-def greeted(client: Frontend) -> Frontend:
-    """The server closes a connection that sends nothing in its first 5 s, and taking all slots can last longer."""
-    assert client.call(RANGE, {"key": b"absent"}).code == OK
-    return client
 
 
 def is_readable(client: Frontend) -> bool:
@@ -104,8 +103,8 @@ def repeating(action: Callable[[], None], pause: float) -> Iterator[None]:
 
 
 @contextmanager
-def holding_slots(node: Node, count: int = SLOTS, token: str = "") -> Iterator[None]:
-    """Holds slots with gRPC ranges that are read too slowly to finish. None of them may lose its slot."""
+def holding_slots(node: Node, count: int = SLOTS, token: str = "") -> Iterator[Callable[[], None]]:
+    """Holds slots with gRPC ranges that are not read. None may lose its slot. The result reads a little of each."""
     with ExitStack() as stack:
         # One connection cannot take all slots.
         holders = [stack.enter_context(OverGRPC(node, token)) for _ in range(16)]
@@ -120,11 +119,21 @@ def holding_slots(node: Node, count: int = SLOTS, token: str = "") -> Iterator[N
                 while holder.pending and is_readable(holder):
                     holder.read()
 
-        with repeating(read_a_little, 0.05):
-            wait_for(f"{count} responses to begin", lambda: all(stream.headers for stream in streams))
-            assert not [call for call in calls if call.code is not None]
-            yield
+        def have_begun() -> bool:
+            read_a_little()
+            return all(stream.headers for stream in streams)
+
+        wait_for(f"{count} responses to begin", have_begun)
         assert not [call for call in calls if call.code is not None]
+        yield read_a_little
+        read_a_little()
+        assert not [call for call in calls if call.code is not None]
+
+
+def check_ranges(node: Node, clock: Clock) -> Counts:
+    """Makes the server check its ranges once. The response to a later request shows that its only reactor has done so."""
+    clock.advance(CHECK_SECONDS)
+    return Counts(node)
 
 
 def queue_on_each_frontend(node: Node, stack: ExitStack, token: str = "") -> list[tuple[Frontend, Call]]:
@@ -206,7 +215,7 @@ def test_long_scan_with_a_small_response_is_served_while_all_slots_are_held(node
 @each_binary_frontend
 @pytest.mark.parametrize("method", [RANGE, RANGE_STREAM])
 def test_small_range_overtakes_a_waiting_one_on_its_connection(node: Node, connect: Connect, method: str) -> None:
-    with greeted(connect(node)) as client:
+    with connect(node) as client:
         with holding_slots(node):
             large = client.send(method, LIST)
             for limit in (1, 5, 300):
@@ -216,7 +225,7 @@ def test_small_range_overtakes_a_waiting_one_on_its_connection(node: Node, conne
 
 
 def test_http_requests_pipelined_behind_a_waiting_range_follow_it(node: Node) -> None:
-    with greeted(OverHTTP(node)) as client:
+    with OverHTTP(node) as client:
         with holding_slots(node):
             calls = [client.send(RANGE, LIST)]
             wait_for_in_flight(node, Range=SLOTS + 1)
@@ -265,7 +274,8 @@ def test_full_reactor_rejects_requests_of_every_frontend(node: Node, stack: Exit
 # Losing a slot
 
 
-def test_unread_responses_lose_their_slots_to_waiting_requests(node: Node, stack: ExitStack) -> None:
+def test_unread_responses_lose_their_slots_to_waiting_requests(clocked_launcher: Launcher, clock: Clock, stack: ExitStack) -> None:
+    node = start_filled(clocked_launcher)
     windowless = OverGRPC(node)
     windowless.limit_windows(KIB)
     clients = [*((connect(node), RANGE) for connect in FRONTENDS), (windowless, RANGE)]
@@ -274,23 +284,39 @@ def test_unread_responses_lose_their_slots_to_waiting_requests(node: Node, stack
         stack.enter_context(client).limit_buffer()
     unread = [(client, client.send(method, LONG_LIST)) for client, method in clients]
     wait_for_in_flight(node, Range=4, RangeStream=2)
-    with holding_slots(node):
-        wait_for_in_flight(node, Range=SLOTS)
+    with holding_slots(node, SLOTS - len(unread)) as read_a_little, OverGRPC(node) as waiter:
+        waiter.limit_windows(KIB)
+        for _ in unread:
+            waiter.send(RANGE, LONG_LIST)
+        wait_for_in_flight(node, Range=SLOTS + 4, RangeStream=2)
+
+        def have_lost_their_slots() -> bool:
+            read_a_little()
+            waiter.extend_windows(KIB)
+            while is_readable(waiter):
+                waiter.read()
+            return check_ranges(node, clock).in_flight == {"Range": SLOTS}
+
+        wait_for("the unread responses to lose their slots", have_lost_their_slots)
     for client, call in unread:
         assert client.wait(call).code in (BROKEN, RESOURCE_EXHAUSTED)
 
 
-def test_slow_readers_keep_their_slots(node: Node, stack: ExitStack) -> None:
-    readers = [stack.enter_context(greeted(connect(node))) for connect in FRONTENDS]
-    with holding_slots(node, SLOTS - len(readers)), OverNative(node) as waiter:
+def test_slow_readers_keep_their_slots(clocked_launcher: Launcher, clock: Clock, stack: ExitStack) -> None:
+    node = start_filled(clocked_launcher)
+    readers = [stack.enter_context(connect(node)) for connect in FRONTENDS]
+    with holding_slots(node, SLOTS - len(readers)) as read_a_little, OverNative(node) as waiter:
         for reader in readers:
             reader.limit_buffer()
         calls = [reader.send(RANGE, LONG_LIST) for reader in readers]
         wait_for_in_flight(node, Range=SLOTS)
         waiting = waiter.send(RANGE, LIST)
-        for _ in during(UNREAD_SECONDS + 1):
+        wait_for_in_flight(node, Range=SLOTS + 1)
+        for _ in range(2 * UNREAD_CHECKS):
+            read_a_little()
             for reader in readers:
-                reader.read(32 * KIB)
+                reader.read(64 * KIB)
+            check_ranges(node, clock)
         assert is_pending(waiter, waiting)
         for reader, call in zip(readers, calls):
             assert len(reader.wait(call).pairs()) == LONG_LIST_KEYS
@@ -302,7 +328,7 @@ def test_slow_readers_keep_their_slots(node: Node, stack: ExitStack) -> None:
 
 @each_binary_frontend
 def test_canceled_request_leaves_the_queue(node: Node, connect: Connect) -> None:
-    with greeted(connect(node)) as client:
+    with connect(node) as client:
         with holding_slots(node):
             before = Counts(node)
             canceled, kept = client.send(RANGE, LIST), client.send(RANGE, LIST)
@@ -314,11 +340,15 @@ def test_canceled_request_leaves_the_queue(node: Node, connect: Connect) -> None
 
 
 @each_frontend
-def test_expired_request_leaves_the_queue(node: Node, connect: Connect) -> None:
-    with greeted(connect(node)) as client:
+def test_expired_request_leaves_the_queue(clocked_launcher: Launcher, clock: Clock, connect: Connect) -> None:
+    node = start_filled(clocked_launcher)
+    with connect(node) as client:
         with holding_slots(node):
             before = Counts(node)
-            assert client.call(RANGE, LIST, timeout_ms=100).code == DEADLINE_EXCEEDED
+            expiring = client.send(RANGE, LIST, timeout_ms=HOUR * 1_000)
+            wait_for_in_flight(node, Range=SLOTS + 1)
+            clock.advance(HOUR)
+            assert client.wait(expiring).code == DEADLINE_EXCEEDED
             wait_for_in_flight(node, Range=SLOTS)
             assert Counts(node).handled - before.handled == {("Range", "DeadlineExceeded"): 1}
         assert len(client.call(RANGE, LIST).pairs()) == LIST_KEYS
@@ -336,8 +366,8 @@ def test_disconnected_request_leaves_the_queue(node: Node, stack: ExitStack, dis
 
 
 @each_reactor
-def test_shutdown_fails_waiting_ranges(launcher: Launcher, stack: ExitStack, reactor: str) -> None:
-    node = start_filled(launcher, f"--reactor={reactor}", "--stop-timeout=60000")
+def test_shutdown_fails_waiting_ranges(clocked_launcher: Launcher, stack: ExitStack, reactor: str) -> None:
+    node = start_filled(clocked_launcher, f"--reactor={reactor}", "--stop-timeout=60000")
     with holding_slots(node):
         queued = queue_on_each_frontend(node, stack)
         node.send_signal(signal.SIGTERM)
@@ -349,7 +379,11 @@ def test_shutdown_fails_waiting_ranges(launcher: Launcher, stack: ExitStack, rea
 # After the wait
 
 
-def test_range_that_waited_on_a_follower_sees_an_earlier_write(tools: Path, tmp_path: Path, stack: ExitStack) -> None:
+def test_range_that_waited_on_a_follower_sees_an_earlier_write(
+    tools: Path, tmp_path: Path, clock: Clock, stack: ExitStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in clock.variables.items():
+        monkeypatch.setenv(name, value)
     testbed = stack.enter_context(Testbed(tools / "needletail", tmp_path / "members", stack.enter_context(closing(Ports()))))
     testbed.election_timeout = STABLE_ELECTION_TIMEOUT
     leader, follower, _ = testbed.bootstrap(3)
@@ -372,8 +406,8 @@ def test_range_that_waited_on_a_follower_sees_an_earlier_write(tools: Path, tmp_
         assert int(client.wait(call).pairs()[-1]["mod_revision"]) == written
 
 
-def test_range_that_waited_is_authorized_when_it_runs(launcher: Launcher, stack: ExitStack) -> None:
-    node = start_filled(launcher)
+def test_range_that_waited_is_authorized_when_it_runs(clocked_launcher: Launcher, stack: ExitStack) -> None:
+    node = start_filled(clocked_launcher)
     root, alice = enable_users(node.port)
     with holding_slots(node, token=root.token):
         queued = queue_on_each_frontend(node, stack, alice.token)
@@ -417,9 +451,9 @@ def many_descriptors() -> Iterator[None]:
 
 @pytest.mark.soak
 @each_reactor
-def test_700_waiting_ranges_of_one_native_connection_complete(launcher: Launcher, reactor: str) -> None:
+def test_700_waiting_ranges_of_one_native_connection_complete(clocked_launcher: Launcher, reactor: str) -> None:
     """They are more than half of the deferred responses that a connection may have, above which it stays paused."""
-    node = start_filled(launcher, f"--reactor={reactor}")
+    node = start_filled(clocked_launcher, f"--reactor={reactor}")
     with OverNative(node) as client:
         expected = client.call(RANGE, LIST).parts
         with holding_slots(node):
@@ -455,7 +489,8 @@ def test_1000_clients_list_within_the_memory_budget(launcher: Launcher, connect:
 @pytest.mark.soak
 @pytest.mark.alone
 @each_frontend
-def test_list_finishes_beside_200_clients_that_never_read(node: Node, stack: ExitStack, connect: Connect) -> None:
+def test_list_finishes_beside_200_clients_that_never_read(launcher: Launcher, stack: ExitStack, connect: Connect) -> None:
+    node = start_filled(launcher)
     before = Counts(node).started["Range"]
     for _ in range(200):
         stack.enter_context(connect(node)).send(RANGE, LONG_LIST)

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 from dropin.calls import SCHEMA, Message, call
-from frontends import BROKEN, DEADLINE_EXCEEDED, OverGRPC, OverHTTP, wait_for_in_flight
+from frontends import BROKEN, OverGRPC, OverHTTP, wait_for_in_flight
 from harness import OK, RESOURCE_EXHAUSTED, grpc, wait_for
+from harness.clock import HOUR, Clock
 from harness.grpc import Stream
 from harness.node import Node
 from harness.servers import LONG_REQUEST_TIMEOUT
@@ -163,12 +164,14 @@ def test_call_runs_once_unread_bytes_are_released(node: Node, release: Callable[
         assert client.code(put) == OK
 
 
-def test_call_runs_after_the_deadline_of_an_unread_response(node: Node) -> None:
-    with Client(node) as client:
-        unread = client.blocked(RANGE, ONE_VALUE, timeout_ms=300)
-        assert client.code(client.begin(PUT, SMALL)) == OK
-        # On a slow machine the deadline can expire before the response begins.
-        assert (unread.code, unread.message) in ((BROKEN, "reset with 8"), (DEADLINE_EXCEEDED, "context deadline exceeded"))
+def test_call_runs_after_the_deadline_of_an_unread_response(clocked_launcher: Launcher, clock: Clock) -> None:
+    with Client(start_filled(clocked_launcher)) as client:
+        unread = client.blocked(RANGE, ONE_VALUE, timeout_ms=HOUR * 1_000)
+        put = client.begin(PUT, SMALL)
+        assert client.is_waiting(put)
+        clock.advance(HOUR)
+        assert client.code(put) == OK
+        assert (unread.code, unread.message) == (BROKEN, "reset with 8")
 
 
 def test_small_range_streams_count_as_unread_responses(node: Node) -> None:
@@ -319,15 +322,13 @@ def test_every_call_of_a_random_mix_ends(small_node: Node, seed: int) -> None:
 # The log
 
 
-def test_deadline_during_a_large_response_is_logged_at_debug_level(launcher: Launcher) -> None:
-    node = start_filled(launcher, "--log-level=debug", values=8)
-    # On a slow machine a short deadline expires before the response begins, and nothing is logged.
-    for timeout_ms in (300, 3_000, 30_000):
-        with OverHTTP(node) as client:
-            client.limit_buffer()
-            client.send(RANGE, ALL_VALUES, timeout_ms)
-            wait_for("the request", lambda: client.socket.recv(1))
-            wait_for_in_flight(node)
-        if lines := [line.lower() for line in node.output().splitlines() if "a range response was aborted" in line]:
-            break
+def test_deadline_during_a_large_response_is_logged_at_debug_level(clocked_launcher: Launcher, clock: Clock) -> None:
+    node = start_filled(clocked_launcher, "--log-level=debug", values=8)
+    with OverHTTP(node) as client:
+        client.limit_buffer()
+        client.send(RANGE, ALL_VALUES, HOUR * 1_000)
+        wait_for("the response to begin", lambda: client.socket.recv(1))
+        clock.advance(HOUR)
+        wait_for_in_flight(node)
+    lines = wait_for("the log", lambda: [line.lower() for line in node.output().splitlines() if "a range response was aborted" in line])
     assert len(lines) == 1 and "debug" in lines[0], lines

@@ -56,33 +56,31 @@ import Testing
     #expect(try GRPCSocket(server).call(GRPCPath.range, rangeBody("k")).status == .ok, sourceLocation: location)
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func incompleteRequestsStayWithinTheMemoryBudget(_ kind: ReactorKind)
-    throws
-  {
-    // Every 500 ms, the server lets four connections finish their requests beyond the budget.
-    try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
-      let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
-      defer { server.stop() }
-      let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
-      var greedy: [PlainSocket] = []
-      try meter.step {
-        for _ in 0..<30 {
-          let socket = try greeted(server)
-          sendIncomplete(request, on: socket)
-          greedy.append(socket)
-        }
-        #expect(eventually { server.group.memory.timesExhausted > 0 })
-        usleep(100_000)
-      }
-      // Each connection may exceed the budget by one receive.
-      #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
-      try expectService(server)
-      greedy = []
-      #expect(eventually { server.group.memory.held == 0 })
+  @Test(.testClock, arguments: NativeFrontendTests.kinds)
+  func incompleteRequestsStayWithinTheMemoryBudget(_ kind: ReactorKind) throws {
+    // Each sweep lets four connections finish their requests beyond the budget.
+    var limits = ReactorLimits.forTests
+    limits.sweep_ms = Int32(hour_ms / 10)
+    let server = try RunningServer(kind, reactors: 1, limits: limits, heldBytesMax: Self.budget)
+    defer { server.stop() }
+    let request = frame(.put, putBody("k", [UInt8](repeating: 7, count: Self.mebibyte)), stream: 1)
+    var greedy = try (0..<30).map { _ in
       let socket = try greeted(server)
-      try socket.send(request)
-      #expect(try socket.frame().header.code == .ok)
+      sendIncomplete(request, on: socket)
+      return socket
     }
+    #expect(eventually { server.group.memory.timesExhausted > 0 })
+    usleep(100_000)
+    // Each connection may exceed the budget by one receive.
+    #expect(server.group.memory.held <= Self.budget + 30 * (256 << 10), "\(server.group.memory.held)")
+    try expectService(server)
+    greedy.removeAll()
+    // Only a sweep notices that the peer of a throttled connection has closed it.
+    for _ in 0..<100 where server.group.memory.held > 0 { try server.advanceClock(ms: hour_ms / 10) }
+    #expect(eventually { server.group.memory.held == 0 })
+    let socket = try greeted(server)
+    try socket.send(request)
+    #expect(try socket.frame().header.code == .ok)
   }
 
   /// Four connections at a time may finish their requests beyond the budget. These pause, continue and never finish.
@@ -254,9 +252,8 @@ import Testing
     #expect(try !other.messages(stream, 1)[0].withUnsafeBytes { try WatchResponse($0) }.canceled)
   }
 
-  @Test func anUnreadGRPCRangeResponseIsAbortedOnlyWhenAnotherLargeRangeWaitsToRun() throws {
-    let server = try RunningServer(.auto, reactors: 1) { $0.inlineResponseLimit = 10_000 }
-    defer { server.stop() }
+  /// Takes every slot for large ranges with a response that is never read. Also returns the request.
+  private func holdAllSlots(_ server: RunningServer) throws -> ([GRPCSocket], [UInt8]) {
     let client = BlockingClient([try Endpoint("127.0.0.1:\(server.port)")], timeout: .seconds(20))
     for i in 0..<4 {
       _ = try client.put(PutRequest(key: Array("k\(i)".utf8), value: [UInt8](repeating: 1, count: 300_000)))
@@ -268,12 +265,43 @@ import Testing
       return client
     }
     #expect(server.hasReaders(RangeLimits.slots))
+    return (slow, all)
+  }
+
+  @Test(.testClock) func anUnreadGRPCRangeResponseIsAbortedOnlyWhenAnotherLargeRangeWaitsToRun() throws {
+    var timeouts = RangeTimeouts.forTests
+    (timeouts.unread_ms, timeouts.check_ms) = (hour_ms, hour_ms / 10)
+    let server = try RunningServer(.auto, reactors: 1, ranges: timeouts) { $0.inlineResponseLimit = 10_000 }
+    defer { server.stop() }
+    let (slow, all) = try holdAllSlots(server)
+    for _ in 0..<20 { try server.advanceClock(ms: timeouts.check_ms) }
+    #expect(server.hasReaders(RangeLimits.slots))
     for _ in 0..<3 {
-      let response = try GRPCSocket(server).call(GRPCPath.range, all)
+      let client = try GRPCSocket(server)
+      let call = try client.open(GRPCPath.range, all)
+      // A response counts as unread only from the check at which the client has acknowledged its headers.
+      for _ in 0..<20 { try server.advanceClock(ms: timeouts.check_ms) }
+      let response = try client.response(call)
       #expect(response.status == .ok && response.data.count > 1_200_000)
     }
     // The first of the three freed a slot, which the other two reused.
     #expect(server.hasReaders(RangeLimits.slots - 1))
+    withExtendedLifetime(slow) {}
+  }
+
+  @Test(.testClock) func aLargeRangeThatWaitsTooLongForASlotIsRejected() throws {
+    var timeouts = RangeTimeouts.forTests
+    timeouts.wait_ms = hour_ms
+    let server = try RunningServer(.auto, reactors: 1, ranges: timeouts) { $0.inlineResponseLimit = 10_000 }
+    defer { server.stop() }
+    let (slow, all) = try holdAllSlots(server)
+    let client = try GRPCSocket(server)
+    let call = try client.open(GRPCPath.range, all)
+    try server.advanceClock(ms: hour_ms / 2)
+    #expect(
+      try client.call(GRPCPath.range, rangeBody("absent")).status == .ok && client.responses[call]?.isEnded != true)
+    try server.advanceClock(ms: hour_ms / 2)
+    #expect(try client.response(call).text == StatusError.tooManyLargeRanges.message)
     withExtendedLifetime(slow) {}
   }
 }

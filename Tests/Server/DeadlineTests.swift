@@ -82,12 +82,12 @@ import Testing
   }
 
   /// A caller that cannot get the lock before its deadline receives an error and leaves the queue.
-  @Test func aLockRequestThatTimesOutFailsWithDeadlineExceededAndItsWaiterKeyIsDeleted() throws {
+  @Test(.testClock) func aLockRequestThatTimesOutFailsWithDeadlineExceededAndItsWaiterKeyIsDeleted() throws {
     let server = try RunningServer(.auto)
     let socket = try connect(server)
     func grant(_ id: Int64) throws {
       try socket.send(
-        request(.leaseGrant, LeaseGrantRequest(ttl: 600, id: id).encoded(), stream: 1, deadline_ms: 0))
+        request(.leaseGrant, LeaseGrantRequest(ttl: 86_400, id: id).encoded(), stream: 1, deadline_ms: 0))
       #expect(try socket.frame().header.code == .ok)
     }
     func lock(_ id: Int64) -> Bytes { LockRequest(name: Bytes("n".utf8), lease: id).encoded() }
@@ -95,17 +95,17 @@ import Testing
     try grant(2)
     try socket.send(request(.lock, lock(1), stream: 2, deadline_ms: 60_000))
     #expect(try socket.frame().header.code == .ok)
-    try socket.send(request(.lock, lock(2), stream: 3, deadline_ms: 200))
+    func keys() throws -> Int64 {
+      try socket.send(request(.range, RangeRequest(.prefix(Bytes("n/".utf8))).encoded(), stream: 4, deadline_ms: 0))
+      return try socket.frame().body.withUnsafeBytes { try RangeResponse($0) }.count
+    }
+    try socket.send(request(.lock, lock(2), stream: 3, deadline_ms: UInt32(hour_ms)))
+    #expect(try eventually { try keys() == 2 })
+    TestClock.advance(ms: hour_ms)
     let (header, body) = try socket.frame()
     #expect(header.stream == 3 && header.code == .deadlineExceeded)
     #expect(String(decoding: body, as: UTF8.self) == late)
-    var count: Int64 = 2
-    for _ in 0..<2_000 where count != 1 {
-      try socket.send(request(.range, RangeRequest(.prefix(Bytes("n/".utf8))).encoded(), stream: 4, deadline_ms: 0))
-      count = try socket.frame().body.withUnsafeBytes { try RangeResponse($0) }.count
-      usleep(2_000)
-    }
-    #expect(count == 1)
+    #expect(try eventually { try keys() == 1 })
     server.stop()
   }
 

@@ -60,7 +60,7 @@ import Testing
   /// A client resets a watch after each wait for a lock. A reset is the normal end of a watch, and costs no more than
   /// the watch did.
   @Test(arguments: kinds) func resetsOfEstablishedWatchesAreNotRateLimited(_ kind: ReactorKind) throws {
-    var limits = HTTP2Limits()
+    var limits = HTTP2Limits.forTests
     limits.resetBurst = 10
     limits.resetsPerSecond = 0
     let server = try RunningServer(kind, http2: limits)
@@ -99,7 +99,7 @@ import Testing
   @Test(arguments: kinds) func tooManyHTTP2StreamResetsBeforeAResponseEndTheConnectionWithEnhanceYourCalm(
     _ kind: ReactorKind
   ) throws {
-    var limits = HTTP2Limits()
+    var limits = HTTP2Limits.forTests
     limits.resetBurst = 10
     limits.resetsPerSecond = 0
     let server = try RunningServer(kind, http2: limits)
@@ -177,7 +177,7 @@ import Testing
   }
 
   @Test func openingMoreHTTP2StreamsThanTheAcknowledgedLimitGetsAGoAwayWithProtocolError() throws {
-    var limits = HTTP2Limits()
+    var limits = HTTP2Limits.forTests
     limits.streams = 256
     let server = try RunningServer(.auto, http2: limits)
     defer { server.stop() }

@@ -233,21 +233,20 @@ import Testing
     #expect(response.status == StatusCode.ok && times == [100] + (0..<50).map { $0 % 2 == 0 ? 0 : 100 })
   }
 
-  @Test func anExpiredGRPCTimeoutEndsCallsAndStreamsWithDeadlineExceeded() throws {
+  @Test(.testClock) func anExpiredGRPCTimeoutEndsCallsAndStreamsWithDeadlineExceeded() throws {
     let server = try RunningServer(.auto)
     defer { server.stop() }
     let client = try GRPCSocket(server)
     let create = SeenWatch(key: Bytes("w".utf8), end: Bytes(), start: 0).request
-    var response = GRPCResponse()
-    // On a busy machine the short deadline may expire before the watch is created.
-    for timeout in ["300m", "5S"] where response.messages.isEmpty {
-      response = try client.response(client.open(GRPCPath.watch, create, [("grpc-timeout", timeout)], isEnd: false))
-    }
+    let watch = try client.open(GRPCPath.watch, create, [("grpc-timeout", "3600000m")], isEnd: false)
+    _ = try client.messages(watch, 1)
+    TestClock.advance(ms: hour_ms)
+    let response = try client.response(watch)
     #expect(
       response.status == .deadlineExceeded && response.text == "context deadline exceeded"
         && response.messages.count == 1)
     #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", "1n")]).status == .deadlineExceeded)
-    for timeout in ["9S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {
+    for timeout in ["900S", "2562048H", "5124095H", "5124096H", "99999999H", "99999999M", "99999999S"] {
       #expect(try client.call(GRPCPath.range, rangeBody("k"), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
       #expect(try client.call(GRPCPath.put, putBody("k", [1]), [("grpc-timeout", timeout)]).status == .ok, "\(timeout)")
     }

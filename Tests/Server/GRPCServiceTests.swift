@@ -150,7 +150,7 @@ import Testing
   // MARK: - Limits
 
   @Test func aMessageOverTheSizeLimitIsRejected() throws {
-    var limits = HTTP2Limits()
+    var limits = HTTP2Limits.forTests
     limits.messageBytes = 1_000
     let server = try RunningServer(.auto, http2: limits)
     defer { server.stop() }
@@ -162,43 +162,36 @@ import Testing
   }
 
   /// The server pings an idle client, and disconnects it unless it responds.
-  @Test(arguments: kinds) func anIdleClientIsPingedAndDisconnectedUnlessItAnswers(_ kind: ReactorKind) throws {
-    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
-      var limits = HTTP2Limits()
-      limits.keepAlive_ms = 100
-      limits.keepAliveTimeout_ms = 1_000
-      let server = try RunningServer(kind, http2: limits)
-      defer { server.stop() }
-      var pings = 0
-      let silent = try meter.step { () throws in
-        let silent = try GRPCSocket(server)
-        // A ping may come before a slow response, and `call` would drop it.
-        let put = try silent.open(GRPCPath.put, putBody("k", [1]))
-        while silent.responses[put]?.isEnded != true, let frame = try silent.step() {
-          if frame.kind == HTTP2Frame.Kind.ping { pings += 1 }
-        }
-        #expect(silent.responses[put]?.status == .ok)
-        return silent
-      }
-      while let frame = try silent.step() { if frame.kind == HTTP2Frame.Kind.ping { pings += 1 } }
-      #expect(pings == 1)
-      try meter.step { () throws in
-        let honest = try GRPCSocket(server)
-        let get = try honest.open(GRPCPath.range, rangeBody("k"))
-        for _ in 0..<3 {
-          var frame = try #require(try honest.step())
-          while frame.kind != HTTP2Frame.Kind.ping { frame = try #require(try honest.step()) }
-          #expect(frame.flags == 0)
-          try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: frame.payload))
-        }
-        #expect(try honest.response(get).status == .ok)
-        #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
-      }
+  @Test(.testClock, arguments: kinds)
+  func anIdleClientIsPingedAndDisconnectedUnlessItAnswers(_ kind: ReactorKind) throws {
+    var limits = HTTP2Limits.forTests
+    (limits.keepAlive_ms, limits.keepAliveTimeout_ms) = (hour_ms, hour_ms)
+    let server = try RunningServer(kind, reactors: 1, http2: limits)
+    defer { server.stop() }
+    func nextPing(_ client: GRPCSocket) throws -> HTTP2Frame? {
+      while let frame = try client.step() { if frame.kind == HTTP2Frame.Kind.ping { return frame } }
+      return nil
     }
+    let silent = try GRPCSocket(server)
+    #expect(try silent.call(GRPCPath.put, putBody("k", [1])).status == .ok)
+    try server.advanceClock(ms: hour_ms + 1)
+    #expect(try nextPing(silent) != nil)
+    try server.advanceClock(ms: hour_ms + 1)
+    #expect(try nextPing(silent) == nil, "the connection ends without another ping")
+
+    let honest = try GRPCSocket(server)
+    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
+    for _ in 0..<3 {
+      try server.advanceClock(ms: hour_ms + 1)
+      let ping = try #require(try nextPing(honest))
+      #expect(ping.flags == 0)
+      try honest.send(HTTP2Frame(kind: HTTP2Frame.Kind.ping, flags: 1, payload: ping.payload))
+    }
+    #expect(try honest.call(GRPCPath.range, rangeBody("k")).status == .ok)
   }
 
   @Test func excessPingsOnAnIdleHTTP2ConnectionAndStreamsOverTheLimitGetAGoAway() throws {
-    var limits = HTTP2Limits()
+    var limits = HTTP2Limits.forTests
     limits.pingInterval_ms = 0
     limits.streams = 3
     let server = try RunningServer(.auto, http2: limits)

@@ -115,7 +115,12 @@ final class GRPCSocket {
   /// Reads and handles the next frame. Returns nil at the end of the connection.
   @discardableResult
   func step() throws -> HTTP2Frame? {
-    guard let first = try? socket.receive(atMost: 1), !first.isEmpty else { return nil }
+    // A reset is an end too, but a timeout is not.
+    let first: [UInt8]
+    do { first = try socket.receive(atMost: 1) } catch let error as SocketError where error.code != EAGAIN {
+      return nil
+    }
+    guard !first.isEmpty else { return nil }
     guard let rest = try? socket.receive(exactly: 8) else { return nil }
     let head = first + rest
     let count = Int(head[0]) << 16 | Int(head[1]) << 8 | Int(head[2])

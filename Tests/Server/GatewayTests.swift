@@ -174,13 +174,14 @@ extension PlainSocket {
     #expect(codes(try ask(server, post("kv/range", #"{"key":"YQ=="}"#))) == ["200"])
   }
 
-  @Test func aStalledRequestBodyTimesOut() throws {
-    var limits = ReactorLimits()
-    limits.stall_ms = 300
-    let server = try RunningServer(.auto, limits: limits)
+  @Test(.testClock) func aStalledRequestBodyTimesOut() throws {
+    var limits = ReactorLimits.forTests
+    limits.stall_ms = hour_ms
+    let server = try RunningServer(.auto, reactors: 1, limits: limits)
     defer { server.stop() }
     let socket = try PlainSocket(server.port)
     try socket.send("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{\"key\":")
+    try server.advanceClock(ms: hour_ms)
     #expect(codes(try socket.text()) == ["408"])
   }
 

@@ -83,7 +83,7 @@ import Testing
   }
 
   @Test(arguments: seeds(1)) func batchedGetsOnAFollowerReturnTheSameResponsesAsSingleGets(seed: UInt64) throws {
-    let cluster = try RunningCluster { $0.consensus.election_ms = 1_000 }
+    let cluster = try RunningCluster()
     try withExtendedLifetime(cluster) { try compareStreams(cluster.servers[cluster.followers()[0]], seed: seed) }
   }
 

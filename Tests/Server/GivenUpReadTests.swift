@@ -9,7 +9,7 @@ import Testing
 @Suite(.serialized) struct GivenUpReadTests {
   /// No long read ends by itself: a slice of a range scans no record, and the transaction would scan a billion.
   private func server(_ kind: ReactorKind) throws -> RunningServer {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.leave_ms = 0
     let server = try RunningServer(kind, reactors: 1, limits: limits) {
       $0.reads.inlineRecords = 100

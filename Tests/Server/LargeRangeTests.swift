@@ -3,6 +3,7 @@
 import Foundation
 import NeedletailBackend
 import NeedletailClient
+import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailTransport
 import Testing
@@ -291,8 +292,10 @@ import Testing
   }
 
   /// Each client that reads nothing holds one or two chunks, and other clients are still served.
-  @Test func slowReadersOfLargeRangesUseBoundedMemory() throws {
-    let server = try RunningServer(.auto, reactors: 1)
+  @Test(.testClock) func slowReadersOfLargeRangesUseBoundedMemory() throws {
+    var timeouts = RangeTimeouts.forTests
+    (timeouts.unread_ms, timeouts.check_ms) = (hour_ms / 60, hour_ms / 600)
+    let server = try RunningServer(.auto, reactors: 1, ranges: timeouts)
     defer { server.stop() }
     let client = try fill(server)
     for i in 0..<60 {
@@ -321,9 +324,13 @@ import Testing
       try socket.send(frame(.range, RangeRequest(.all).encoded(), stream: 1))
       return socket
     }
+    let hasEvicted = try eventually {
+      try server.advanceClock(ms: timeouts.check_ms)
+      return server.metrics[0].handled(.range, .resourceExhausted) > 0
+    }
     let header = try #require(more.last).frame().header
-    #expect(header.code == .ok && header.length > 60_000_000)
-    #expect(eventually { server.metrics[0].handled(.range, .resourceExhausted) == 1 })
+    #expect(hasEvicted && header.code == .ok && header.length > 60_000_000)
+    #expect(server.metrics[0].handled(.range, .resourceExhausted) == 1)
     withExtendedLifetime((slow, more)) {}
   }
 }

@@ -65,12 +65,6 @@ extension RunningNode {
 }
 
 @Suite struct LeaseTests {
-  private static func quick(_ options: inout NodeOptions) {
-    options.consensus.leases.ttlMin = 1
-    options.consensus.leases.tick_ms = 10
-    options.consensus.leases.grace_ms = 0
-  }
-
   @Test func aLeaseReportsItsTTLAndKeysUntilItIsRevokedWhichDeletesTheKeys() throws {
     let directory = try TemporaryDirectory()
     #expect(RunningNode.options(directory.path).consensus.leases.ttlMin == 2)
@@ -117,56 +111,51 @@ extension RunningNode {
     #expect(running.sink.duplicateCount == 0)
   }
 
-  @Test func anExpiredLeaseDeletesItsKeysAndStaysExpiredAfterARestart() throws {
-    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
-      let directory = try TemporaryDirectory()
-      var running = try RunningNode(directory.path, LeaseTests.quick)
-      defer { running.node.stop() }
-      // The renewed lease is granted first, so it would expire first.
-      try meter.step {
-        _ = try running.grant(3, id: 6)
-        _ = try running.grant(4, id: 5)
-        #expect(try running.put([1], lease: 5).status == .ok && running.put([2], lease: 6).status == .ok)
-      }
-      _ = try eventually {
-        try meter.step {
-          #expect(try running.keepAlive(6).ttl == 3)
-          return try running.everything().count < 2
-        }
-      }
-      try meter.step { () throws in
-        #expect(try running.everything().keys.sorted { $0[0] < $1[0] } == [[2]])
-        #expect(try running.range([1]).header.revision == 4)
-        #expect(try running.leaseIDs() == [6])
-        running.node.stop()
-      }
-      // An expired lease stays expired after a restart. The list takes the path for many leases.
-      try meter.step {
-        running = try RunningNode(directory.path) { $0.consensus.leases.listedAtOnce = 0 }
-        #expect(try running.leaseIDs() == [6])
-      }
-      #expect(try running.keepAlive(5).ttl == 0)
+  @Test(.testClock) func anExpiredLeaseDeletesItsKeysAndStaysExpiredAfterARestart() throws {
+    let directory = try TemporaryDirectory()
+    var running = try RunningNode(directory.path)
+    defer { running.node.stop() }
+    // The renewed lease is shorter, so it would expire first.
+    _ = try running.grant(3 * 3_600, id: 6)
+    _ = try running.grant(4 * 3_600, id: 5)
+    #expect(try running.put([1], lease: 5).status == .ok && running.put([2], lease: 6).status == .ok)
+    for _ in 0..<3 {
+      #expect(try running.keepAlive(6).ttl == 3 * 3_600)
+      TestClock.advance(ms: hour_ms)
     }
+    #expect(try running.keepAlive(6).ttl == 3 * 3_600 && running.everything().count == 2)
+    TestClock.advance(ms: 2 * hour_ms)
+    #expect(try eventually { try Array(running.everything().keys) == [[2]] })
+    #expect(try running.range([1]).header.revision == 4)
+    #expect(try running.leaseIDs() == [6])
+    running.node.stop()
+    // An expired lease stays expired after a restart. The list takes the path for many leases.
+    running = try RunningNode(directory.path) { $0.consensus.leases.listedAtOnce = 0 }
+    #expect(try running.leaseIDs() == [6])
+    #expect(try running.keepAlive(5).ttl == 0)
   }
 
   /// A restart restores a lease's full TTL, unless a checkpoint has recorded the remaining TTL. A renewal clears that
   /// record.
-  @Test func aLeaseResumesWithItsCheckpointedRemainingTTLAfterARestart() throws {
+  @Test(.testClock) func aLeaseResumesWithItsCheckpointedRemainingTTLAfterARestart() throws {
+    let (hour, ttl): (Int64, Int64) = (3_600, 10 * 3_600)
     let directory = try TemporaryDirectory()
-    var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = 1_200 }
-    _ = try running.grant(1_000, id: 5)
-    _ = try running.grant(1, id: 6)
+    var running = try RunningNode(directory.path) { $0.consensus.leases.checkpoint_ms = hour_ms }
+    let begun = Date()
+    var elapsed: Int64 { Int64(Date().timeIntervalSince(begun)) + 2 }
+    _ = try running.grant(ttl, id: 5)
+    _ = try running.grant(hour / 2, id: 6)
     func record(_ id: Int64) throws -> LeaseRecord? { try running.word { try running.node.store.lease($0, id) } }
-    // The first checkpoint may come within a second of the grant.
-    let deadline = Date().addingTimeInterval(30)
-    while try !(1...999).contains(record(5)?.remaining ?? 0), Date() < deadline { usleep(5_000) }
+    #expect(try running.timeToLive(5).grantedTTL == ttl)
+    TestClock.advance(ms: hour_ms)
+    #expect(try eventually { try record(5)?.remaining ?? 0 > 0 })
     let noted = try #require(try record(5)).remaining
-    #expect((970...999).contains(noted))
+    #expect((9 * hour - elapsed...9 * hour + 1).contains(noted))
     running.node.stop()
     running = try RunningNode(directory.path)
     let left = try running.timeToLive(5)
-    #expect(left.grantedTTL == 1_000 && left.ttl <= noted + 1 && left.ttl >= noted - 10)
-    #expect(try running.keepAlive(5).ttl == 1_000)
+    #expect(left.grantedTTL == ttl && left.ttl <= noted + 1 && left.ttl >= noted - elapsed)
+    #expect(try running.keepAlive(5).ttl == ttl)
     // The response has waited for the checkpoint's removal.
     #expect(try record(5)?.remaining == 0)
     running.node.stop()

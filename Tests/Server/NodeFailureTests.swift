@@ -287,36 +287,39 @@ import Testing
 
   /// A write that waits for a full database times out with an unknown outcome, and gets no second response. Once space
   /// is free, all logged entries are applied.
-  @Test func writesStalledByAFullDiskTimeOutAndAreAppliedLater() throws {
-    try DelayMeter.repeatIfDelayed(by: .seconds(2)) { meter in
-      let directory = try TemporaryDirectory()
-      let disk = FaultSwitch()
-      let running = try RunningNode(directory.path) { options in
-        options.log.segmentSize = 16 << 20
-        options.checkpoint.interval_ms = 3_600_000
-        options.makePageStore = { () throws(DatabaseError) in try MemoryPageStore(disk) }
-        options.consensus.requestTimeout_ms = 2_000
-      }
-      _ = try meter.step { try running.put(Bytes("first".utf8), [1]) }
-      disk.set(.full)
-      // Proposes more than fits in one commit, so that proposals wait in every queue.
-      var open: [ReplyAddress] = []
-      for i in 0..<400 {
-        do { open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000))) } catch {
-          break
-        }
-      }
-      let timedOut = NodeResponse(status: .unavailable, body: Bytes("etcdserver: request timed out".utf8))
-      let responses = open.map { running.sink.wait(for: $0) }
-      #expect(responses.last == timedOut && responses.allSatisfy { $0 == timedOut || $0?.status == .ok })
-      disk.set(.working)
-      let deadline = Date().addingTimeInterval(20)
-      while try running.everything().count < open.count + 1, Date() < deadline { usleep(2_000) }
-      #expect(try running.everything().count == open.count + 1)
-      _ = try meter.step { try running.put(Bytes("last".utf8), [3]) }
-      running.node.stop()
-      #expect(running.failures.all.isEmpty && running.sink.duplicateCount == 0 && running.sink.count == open.count + 2)
+  @Test(.testClock) func writesStalledByAFullDiskTimeOutAndAreAppliedLater() throws {
+    let directory = try TemporaryDirectory()
+    let disk = FaultSwitch()
+    let running = try RunningNode(directory.path) { options in
+      options.log.segmentSize = 16 << 20
+      options.checkpoint.interval_ms = Int(day_ms)
+      options.makePageStore = { () throws(DatabaseError) in try MemoryPageStore(disk) }
+      options.consensus.requestTimeout_ms = Int(hour_ms)
     }
+    _ = try running.put(Bytes("first".utf8), [1])
+    disk.set(.full)
+    // Proposes more than fits in one commit, so that proposals wait in every queue.
+    var open: [ReplyAddress] = []
+    for i in 0..<400 {
+      do { open.append(try running.propose(put: Bytes("k\(i)".utf8), Bytes(repeating: 2, count: 60_000))) } catch {
+        break
+      }
+    }
+    let status = running.node.status
+    #expect(eventually { status.isApplyStalled.load(ordering: .relaxed) })
+    #expect(eventually { status.committed.load(ordering: .relaxed) == 2 + open.count })
+    #expect(running.sink.count < 1 + open.count)
+    TestClock.advance(ms: hour_ms)
+    let timedOut = NodeResponse(status: .unavailable, body: Bytes("etcdserver: request timed out".utf8))
+    try #require(eventually { running.sink.count == 1 + open.count })
+    let responses = open.map { running.sink.wait(for: $0) }
+    #expect(responses.last == timedOut && responses.allSatisfy { $0 == timedOut || $0?.status == .ok })
+    disk.set(.working)
+    #expect(try eventually { try running.everything().count == open.count + 1 })
+    #expect(eventually { !status.isApplyStalled.load(ordering: .relaxed) })
+    _ = try running.put(Bytes("last".utf8), [3])
+    running.node.stop()
+    #expect(running.failures.all.isEmpty && running.sink.duplicateCount == 0 && running.sink.count == open.count + 2)
   }
 
   /// A stop while the database cannot grow responds to every pending write.

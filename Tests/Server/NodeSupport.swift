@@ -83,6 +83,18 @@ final class FailureBox: @unchecked Sendable {
   var all: [String] { monitor.locked { reasons } }
 }
 
+extension NodeOptions {
+  /// The defaults, with timeouts that only a hang reaches.
+  static func forTests(_ path: String) -> Self {
+    var options = Self(dataDirectory: path)
+    options.consensus.requestTimeout_ms = Int(day_ms)
+    options.users.tokenTTL = Int(day_ms / 1_000)
+    (options.snapshots.idle_ms, options.snapshots.evictionIdle_ms) = (Int(day_ms), Int(day_ms))
+    (options.shrink.removal_ms, options.shrink.readers_ms) = (day_ms, Int(day_ms))
+    return options
+  }
+}
+
 /// A running node with blocking calls.
 final class RunningNode {
   let node: Node
@@ -96,7 +108,7 @@ final class RunningNode {
   }()
 
   static func options(_ path: String) -> NodeOptions {
-    var options = NodeOptions(dataDirectory: path)
+    var options = NodeOptions.forTests(path)
     options.log.segmentSize = 1 << 20
     options.log.groupSize = 256 << 10
     return options

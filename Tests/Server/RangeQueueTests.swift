@@ -79,7 +79,7 @@ struct RangeQueueTests {
   private func hasStopped(afterChecks count: Int, _ sample: (Int) -> ReadProgress.Sample) -> Bool {
     var progress = ReadProgress()
     for check in 0...count { progress.record(sample(check)) }
-    return progress.hasStopped
+    return progress.hasStopped(RangeTimeouts())
   }
 
   @Test func aLargeRangeResponseCountsAsStalledOnlyWhileItsClientAcknowledgesNoSentBytes() {

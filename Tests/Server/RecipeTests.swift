@@ -50,7 +50,7 @@ private final class Caller {
     return try response.body.withUnsafeBytes(type)
   }
 
-  func grant(_ ttl: Int64 = 600, id: Int64 = 0) throws -> Int64 {
+  func grant(_ ttl: Int64 = Int64(day_ms / 1_000), id: Int64 = 0) throws -> Int64 {
     try read(call(.leaseGrant, LeaseGrantRequest(ttl: ttl, id: id).encoded())) { try LeaseResponse($0) }.id
   }
 
@@ -282,29 +282,16 @@ private func unknown(_ text: String) -> NodeResponse {
   }
 
   /// A waiter whose session ends fails immediately, and the later waiters move up.
-  @Test func aWaitingLockOrCampaignCallFailsWhenItsLeaseExpiresOrIsRevoked() throws {
-    let server = try RunningServer(.auto) {
-      $0.consensus.leases.ttlMin = 1
-      $0.consensus.leases.tick_ms = 50
-    }
+  @Test(.testClock) func aWaitingLockOrCampaignCallFailsWhenItsLeaseExpiresOrIsRevoked() throws {
+    let server = try RunningServer(.auto)
     let (owner, second, third) = (try Caller(server), try Caller(server), try Caller(server))
     let lease = try owner.grant()
     let held = try owner.lock("n", lease)
-    let long = try owner.grant()
-    var (waiting, behind): (UInt32, UInt32) = (0, 0)
-    // On a busy machine the short lease may expire before both calls are queued. Then a longer one is used.
-    for ttl in [Int64(1), 6] {
-      waiting = try second.send(.lock, lockBody("n", try owner.grant(ttl)))
-      #expect(try eventually { try owner.keys("n/").count == 2 || second.socket.hasNews })
-      behind = try third.send(.lock, lockBody("n", long))
-      #expect(try eventually { try owner.keys("n/").contains { $0.lease == long } })
-      if try owner.keys("n/").count == 3 { break }
-      try #require(ttl == 1, "the lease expired before both calls were queued")
-      _ = try second.response(waiting)
-      try third.cancel(behind)
-      _ = try third.response(behind)
-      #expect(try eventually { try owner.keys("n/").count == 1 })
-    }
+    let waiting = try second.send(.lock, lockBody("n", try owner.grant(3_600)))
+    #expect(try eventually { try owner.keys("n/").count == 2 })
+    let behind = try third.send(.lock, lockBody("n", try owner.grant()))
+    #expect(try eventually { try owner.keys("n/").count == 3 })
+    TestClock.advance(ms: hour_ms)
     #expect(try second.response(waiting) == unknown("mutex: session is expired"))
     #expect(try owner.keys("n/").count == 2)
     _ = try owner.unlock(held.key)

@@ -9,6 +9,14 @@ import NeedletailServices
 
 let reactorKinds: [ReactorKind] = ioMethods(fallback: .epoll, ioUring: .ioUring)
 
+extension RangeTimeouts {
+  static var forTests: Self {
+    var timeouts = Self()
+    (timeouts.wait_ms, timeouts.unread_ms) = (day_ms, day_ms)
+    return timeouts
+  }
+}
+
 /// Sendable: set up and torn down by the test's thread.
 final class RunningServer: @unchecked Sendable {
   private let temporary: TemporaryDirectory
@@ -24,14 +32,14 @@ final class RunningServer: @unchecked Sendable {
 
   /// Uses a temporary directory unless one is given.
   init(
-    _ kind: ReactorKind, reactors count: Int = 2, limits: ReactorLimits = ReactorLimits(), directory: String? = nil,
+    _ kind: ReactorKind, reactors count: Int = 2, limits: ReactorLimits = .forTests, directory: String? = nil,
     port wanted: UInt16 = 0, heldBytesMax: Int = 256 << 20, http: HTTPOptions = HTTPOptions(),
-    http2: HTTP2Limits = HTTP2Limits(),
+    http2: HTTP2Limits = .forTests, ranges: RangeTimeouts = .forTests,
     _ adjust: (inout NodeOptions) -> Void = { _ in }
   ) throws {
     temporary = try TemporaryDirectory()
     path = directory ?? temporary.path
-    var nodeOptions = NodeOptions(dataDirectory: path)
+    var nodeOptions = NodeOptions.forTests(path)
     adjust(&nodeOptions)
     var logger = Logger(label: "test")
     logger.logLevel = .critical
@@ -52,7 +60,8 @@ final class RunningServer: @unchecked Sendable {
       watch: node.watch.figures)
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
-      requestBytesMax: 1_572_864, slowRequest_ms: 300, http2: http2, http: http, metricsPage: page.render)
+      requestBytesMax: 1_572_864, slowRequest_ms: 300, http2: http2, http: http, rangeTimeouts: ranges,
+      metricsPage: page.render)
     try node.start()
     transports = try reactors.start(context, metrics: metrics) { _ in }
   }
@@ -118,6 +127,23 @@ func rangeBody(_ key: String) -> [UInt8] {
 }
 
 extension RunningServer {
+  /// The server's only reactor reads what clients have sent before the jump, and takes a turn after it.
+  func advanceClock(ms: UInt64) throws {
+    try awaitTurn()
+    TestClock.advance(ms: ms)
+    try awaitTurn()
+  }
+
+  private func awaitTurn() throws {
+    precondition(group.count == 1)
+    // A turn that has already begun may send the first response, but not the second.
+    let socket = try PlainSocket(port)
+    for request in [preface, frame(.range, rangeBody("absent"), stream: 1)] {
+      try socket.send(request)
+      _ = try socket.frame()
+    }
+  }
+
   /// Whether exactly `count` readers are pinned. It polls, because the server's own threads pin briefly from time to
   /// time.
   func hasReaders(_ count: Int) -> Bool { eventually { node.database.statistics.readers == count } }

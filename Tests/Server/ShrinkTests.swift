@@ -20,7 +20,7 @@ extension RunningNode {
 
   /// A store whose file is full of data that was just deleted.
   private func deleted(
-    _ path: String, count: Int = 200, bytes: Int = 60_000, _ adjust: (inout NodeOptions) -> Void
+    _ path: String, count: Int = 200, bytes: Int = 60_000, _ adjust: (inout NodeOptions) -> Void = { _ in }
   ) throws -> (RunningNode, revision: Int64) {
     let running = try RunningNode(path) {
       $0.scrub.rate_mib = 0
@@ -44,7 +44,7 @@ extension RunningNode {
 
   @Test func defragmentationWaitsForAPinnedReader() throws {
     let directory = try TemporaryDirectory()
-    let (running, revision) = try deleted(directory.path) { $0.shrink.readers_ms = 3_600_000 }
+    let (running, revision) = try deleted(directory.path)
     let reader = try running.node.server.makeReader()
     _ = reader.pin()
     #expect(try running.compact(revision, physical: true).status == .ok)

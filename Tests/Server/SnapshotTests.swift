@@ -106,18 +106,17 @@ import Testing
   }
 
   /// An idle snapshot is released together with its reader.
-  @Test func anIdleSnapshotDownloadExpiresAndReleasesItsDatabaseReader() throws {
-    let server = try RunningServer(.auto) { $0.snapshots.idle_ms = 200 }
+  @Test(.testClock) func anIdleSnapshotDownloadExpiresAndReleasesItsDatabaseReader() throws {
+    let server = try RunningServer(.auto) { $0.snapshots.idle_ms = Int(hour_ms) }
     defer { server.stop() }
     _ = try fill(server, 60)
-    let begun = Date()
     var id: UInt64 = 0
     try client(server).readSnapshot { piece in
       id = piece.snapshotID
       return false
     }
-    // If this thread was delayed, the idle time may be over already.
-    #expect(server.node.database.statistics.readers > 0 || Date().timeIntervalSince(begun) >= 0.2)
+    #expect(server.node.database.statistics.readers > 0)
+    TestClock.advance(ms: hour_ms)
     #expect(server.hasReaders(0))
     do {
       try client(server).readSnapshot(id, from: 1) { _ in true }

@@ -75,19 +75,15 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
   }
 
-  @Test func anAuthTokenExpiresOnlyAfterGoingUnusedForItsTTL() throws {
-    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
-      let (server, root) = try meter.step { try guardedServer { $0.users.tokenTTL = 3 } }
-      defer { server.stop() }
-      for _ in 0..<20 {
-        try meter.step { () throws in
-          usleep(200_000)
-          #expect(try root.ask(.range, rangeBody("x")).status == .ok)
-        }
-      }
-      usleep(3_200_000)
-      #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
+  @Test(.testClock) func anAuthTokenExpiresOnlyAfterGoingUnusedForItsTTL() throws {
+    let (server, root) = try guardedServer { $0.users.tokenTTL = 3_600 }
+    defer { server.stop() }
+    for _ in 0..<5 {
+      TestClock.advance(ms: hour_ms / 2)
+      #expect(try root.ask(.range, rangeBody("x")).status == .ok)
     }
+    TestClock.advance(ms: hour_ms)
+    #expect(try root.ask(.range, rangeBody("x")) == rejection(.invalidAuthToken))
   }
 
   @Test func authenticationIsEnforcedImmediatelyAfterARestart() throws {

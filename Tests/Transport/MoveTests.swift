@@ -8,7 +8,7 @@ import Testing
 struct MoveTests {
   /// Small, large and deferred responses. The requests are split at any byte, so that buffered input moves too.
   @Test(arguments: ReactorTests.kinds) func movingConnectionsBetweenReactorsLosesNoBytes(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.balancing = .always
     let server = try EchoServer(kind, reactors: 2, limits: limits)
     defer { server.stop() }

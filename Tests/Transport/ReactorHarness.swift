@@ -123,7 +123,7 @@ final class EchoServer: @unchecked Sendable {
   /// `security`: the TLS settings of the listeners, and the pool that runs their handshakes.
   init(
     _ kind: ReactorKind, reactors: Int = 1, address: ListenAddress = .tcp(host: "127.0.0.1", port: 0),
-    limits: ReactorLimits = ReactorLimits(), security: (SecureListeners, ListenerSecurity)? = nil
+    limits: ReactorLimits = .forTests, security: (SecureListeners, ListenerSecurity)? = nil
   ) throws {
     group = try ReactorGroup(count: reactors, secure: security?.0)
     self.address = address

@@ -107,7 +107,7 @@ struct ReactorTests {
 
   @Test(arguments: kinds)
   func aConnectionIsPausedWhileItsUnreadResponsesExceedTheBacklogLimit(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.outputBacklog = 256 << 10
     let server = try EchoServer(kind, limits: limits)
     defer { server.stop() }
@@ -127,7 +127,7 @@ struct ReactorTests {
 
   @Test(arguments: kinds)
   func newConnectionsAreSpreadEvenlyAcrossReactorsAndEachGetsItsResponses(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     // On a slow machine a reactor would be busy enough to move connections, and this test counts them.
     limits.balancing = .never
     let server = try EchoServer(kind, reactors: 2, limits: limits)
@@ -149,7 +149,7 @@ struct ReactorTests {
 
   @Test(arguments: kinds)
   func aClientOverTheConnectionLimitGetsAnError(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.connections = 4
     let server = try EchoServer(kind, limits: limits)
     defer { server.stop() }
@@ -170,11 +170,9 @@ struct ReactorTests {
 
   @Test(arguments: kinds)
   func excessConnectionsAreClosedSilentlyOnceTheLimitOfPendingRejectionsIsReached(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.connections = 2
     limits.rejections = 1
-    // The six connections are silent, and must stay open until the end.
-    (limits.greeting_ms, limits.linger_ms) = (60_000, 60_000)
     let server = try EchoServer(kind, reactors: 2, limits: limits)
     defer { server.stop() }
     let served = try (0..<6).map { _ in try PlainSocket(server) }
@@ -184,34 +182,33 @@ struct ReactorTests {
     withExtendedLifetime(served) {}
   }
 
-  @Test(arguments: kinds)
+  @Test(.testClock, arguments: kinds)
   func connectionsTimeOutBeforeTheirFirstByteOrMidRequestButNotBetweenRequests(_ kind: ReactorKind) throws {
-    try DelayMeter.repeatIfDelayed(by: .milliseconds(100)) { meter in
-      var limits = ReactorLimits()
-      limits.greeting_ms = 200
-      limits.stall_ms = 300
-      let server = try EchoServer(kind, limits: limits)
-      defer { server.stop() }
-      let silent = try PlainSocket(server)
-      let (stuck, idle) = try meter.step {
-        let (stuck, idle) = (try PlainSocket(server), try PlainSocket(server))
-        try stuck.send(request("E", "hello") + [9])
-        try idle.send(request("E", "idle"))
-        #expect(eventually { server.counter(.receivedBytes) == 10 + 1 + 9 })
-        return (stuck, idle)
-      }
-      #expect(try silent.receiveToEnd() == Array("abandoned: greetingTimeout".utf8))
-      #expect(try stuck.receiveToEnd() == request("E", "hello") + Array("abandoned: stalled".utf8))
-      // A connection may be idle between requests.
-      usleep(800_000)
+    var limits = ReactorLimits.forTests
+    (limits.greeting_ms, limits.stall_ms) = (hour_ms, 2 * hour_ms)
+    let server = try EchoServer(kind, limits: limits)
+    defer { server.stop() }
+    let (silent, stuck, idle) = (try PlainSocket(server), try PlainSocket(server), try PlainSocket(server))
+    try stuck.send(request("E", "hello") + [9])
+    #expect(try stuck.frame() == Array("Ehello".utf8))
+    try idle.send(request("E", "idle"))
+    #expect(try idle.frame() == Array("Eidle".utf8))
+    TestClock.advance(ms: hour_ms)
+    #expect(try silent.text() == "abandoned: greetingTimeout")
+    #expect(server.counter(.abandoned) == 1)
+    TestClock.advance(ms: hour_ms)
+    #expect(try stuck.text() == "abandoned: stalled")
+    // A connection may be idle between requests.
+    TestClock.advance(ms: 10 * hour_ms)
+    for _ in 0..<2 {
       try idle.send(request("E", "again"))
-      #expect(try idle.receive(exactly: 18) == request("E", "idle") + request("E", "again").prefix(9))
+      #expect(try idle.frame() == Array("Eagain".utf8))
     }
   }
 
   @Test(arguments: kinds)
   func aClientThatNeverReadsIsDisconnected(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.stall_ms = 300
     limits.linger_ms = 200
     let server = try EchoServer(kind, limits: limits)

@@ -25,7 +25,7 @@ private final class SecureServer: @unchecked Sendable {
   }
 
   init(
-    _ kind: ReactorKind, reactors: Int = 1, limits: ReactorLimits = ReactorLimits(), allowsPlaintext: Bool = false,
+    _ kind: ReactorKind, reactors: Int = 1, limits: ReactorLimits = .forTests, allowsPlaintext: Bool = false,
     handshakes: HandshakePool.Limits = HandshakePool.Limits(threads: 2),
     _ adjust: (inout TLSOptions) throws -> Void = { _ in }
   ) throws {
@@ -188,10 +188,7 @@ struct SecureReactorTests {
 
   @Test(arguments: kinds)
   func largeTLSMessagesArriveIntact(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
-    // The last socket is silent until the other nine are done.
-    limits.greeting_ms = 600_000
-    let server = try SecureServer(kind, reactors: 2, limits: limits)
+    let server = try SecureServer(kind, reactors: 2)
     defer { server.stop() }
     let sockets = try (0..<10).map { _ in try SecureSocket(server) }
     let payload = [UInt8](count: (1 << 20) - 1) { $0 &* 2_654_435_761 >> 13 }
@@ -221,9 +218,11 @@ struct SecureReactorTests {
     }
   }
 
-  @Test(arguments: kinds)
+  @Test(.testClock, arguments: kinds)
   func theServerSendsCloseNotifyAfterItsLastResponse(_ kind: ReactorKind) throws {
-    let server = try SecureServer(kind)
+    var limits = ReactorLimits.forTests
+    limits.linger_ms = hour_ms
+    let server = try SecureServer(kind, limits: limits)
     defer { server.stop() }
     let socket = try SecureSocket(server)
     try socket.send(request("E", "now") + request("D", "later"))
@@ -236,12 +235,15 @@ struct SecureReactorTests {
     try cut.send(request("E", "whole") + Array(request("E", "cut off").dropLast()))
     try cut.finishSending()
     #expect(try cut.receiveToEnd() == request("E", "whole") + Array("abandoned: truncated".utf8))
+    // The client of the malformed request never closes its socket.
+    TestClock.advance(ms: hour_ms)
     #expect(eventually { server.echo.connections() == 0 })
+    withExtendedLifetime(malformed) {}
   }
 
   @Test(arguments: kinds)
   func theReactorPausesATLSConnectionWithAFullOutputBacklogAndLosesNoResponse(_ kind: ReactorKind) throws {
-    var limits = ReactorLimits()
+    var limits = ReactorLimits.forTests
     limits.outputBacklog = 256 << 10
     let server = try SecureServer(kind, limits: limits)
     defer { server.stop() }
@@ -299,42 +301,47 @@ struct SecureReactorTests {
     }
   }
 
-  @Test(arguments: kinds)
+  @Test(.testClock, arguments: kinds)
   func unfinishedHandshakesTimeOutWithoutBlockingOthers(_ kind: ReactorKind) throws {
-    try DelayMeter.repeatIfDelayed(by: .milliseconds(500)) { meter in
-      var limits = ReactorLimits()
-      limits.greeting_ms = 1_000
-      var handshakes = HandshakePool.Limits(threads: 1)
-      handshakes.pendingPerSource = 4
-      let server = try SecureServer(kind, limits: limits, handshakes: handshakes)
-      defer { server.stop() }
-      var options = TLSOptions(.client)
-      options.trusted = try file("ca.pem")
-      let policy = try TLSPolicy(options)
-      func startHandshake(_ index: Int) throws -> PlainSocket {
-        let socket = try PlainSocket(server.echo)
-        guard index % 5 != 0 else { return socket }
-        var hello = OutBuffer()
-        defer { hello.free() }
-        _ = try #require(TLSStream(policy, protocols: [])).performHandshake(
-          UnsafeRawBufferPointer(start: nil, count: 0), response: &hello)
-        try socket.send(Array(hello.bytes.prefix(index % 5 == 1 ? 20 : .max)))
-        return socket
-      }
-      let standing = try meter.step { try SecureSocket(server) }
-      let half = try meter.step { try (0..<50).map(startHandshake) }
-      meter.step { #expect(eventually { server.pool.pendingCount == 4 }) }
-      try standing.send(request("E", "x"))
-      #expect(try standing.receive(exactly: 6) == request("E", "x"))
-      #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
-      // New handshakes evicted some of the pending ones.
-      let reasons = ["tls: handshake deadline exceeded", "tls: too many pending handshakes"]
-      #expect(
-        server.rejections.filter { reasons.contains($0) }.count == half.count && Set(server.rejections).count == 2)
-      let next = try meter.step { try SecureSocket(server) }
-      try next.send(request("E", "y"))
-      #expect(try next.receive(exactly: 6) == request("E", "y"))
+    var limits = ReactorLimits.forTests
+    limits.greeting_ms = 2 * hour_ms
+    var handshakes = HandshakePool.Limits(threads: 1)
+    (handshakes.pendingPerSource, handshakes.patience_ms) = (4, hour_ms)
+    let server = try SecureServer(kind, limits: limits, handshakes: handshakes)
+    defer { server.stop() }
+    var options = TLSOptions(.client)
+    options.trusted = try file("ca.pem")
+    let policy = try TLSPolicy(options)
+    func startHandshake(_ index: Int) throws -> PlainSocket {
+      let socket = try PlainSocket(server.echo)
+      guard index % 5 != 0 else { return socket }
+      var hello = OutBuffer()
+      defer { hello.free() }
+      _ = try #require(TLSStream(policy, protocols: [])).performHandshake(
+        UnsafeRawBufferPointer(start: nil, count: 0), response: &hello)
+      try socket.send(Array(hello.bytes.prefix(index % 5 == 1 ? 20 : .max)))
+      return socket
     }
+    let standing = try SecureSocket(server)
+    let half = try (0..<50).map(startHandshake)
+    #expect(eventually { server.pool.pendingCount == 4 && server.echo.counter(.accepted) == 51 })
+    try standing.send(request("E", "x"))
+    #expect(try standing.receive(exactly: 6) == request("E", "x"))
+    #expect(server.rejections.isEmpty)
+    // Waiting handshakes evict pending ones.
+    TestClock.advance(ms: hour_ms)
+    #expect(eventually { Set(server.rejections) == ["tls: too many pending handshakes"] })
+    TestClock.advance(ms: hour_ms)
+    #expect(eventually { server.rejections.count == half.count })
+    // A rejected connection may linger.
+    TestClock.advance(ms: day_ms)
+    #expect(eventually { server.echo.connections() == 1 && server.pool.pendingCount == 0 })
+    #expect(server.rejections.count == half.count)
+    #expect(Set(server.rejections) == ["tls: handshake deadline exceeded", "tls: too many pending handshakes"])
+    let next = try SecureSocket(server)
+    try next.send(request("E", "y"))
+    #expect(try next.receive(exactly: 6) == request("E", "y"))
+    withExtendedLifetime((half, standing)) {}
   }
 
   @Test(arguments: kinds)

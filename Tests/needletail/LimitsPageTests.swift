@@ -155,8 +155,8 @@ private func count(_ number: some BinaryInteger) -> String {
 
   private func times() -> [String: String] {
     [
-      "Wait of a large range": time(RangeLimits.wait_ms),
-      "Unread large range while others wait": time(RangeLimits.unread_ms),
+      "Wait of a large range": time(RangeTimeouts().wait_ms),
+      "Unread large range while others wait": time(RangeTimeouts().unread_ms),
       "First bytes of a connection": time(reactor.greeting_ms),
       "Incomplete request or unread response without progress": "\(reactor.stall_ms / 1_000) s",
       "Request, until `request timed out`": time(standard.node.consensus.requestTimeout_ms),

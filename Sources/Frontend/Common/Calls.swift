@@ -3,12 +3,12 @@
 //
 // The first request that reads pins the snapshot for the batch. On the hot path the struct uses only pointers and
 // integers; its class references are constants that the loop never copies.
-import CNeedletail
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
+import NeedletailThreads
 import NeedletailTransport
 
 /// The result of dispatching a call.
@@ -79,7 +79,7 @@ struct Calls {
   // MARK: - Batches
 
   mutating func beginBatch() {
-    now_ns = nt_nanoseconds()
+    now_ns = monotonicNanoseconds()
     // Load the flag once per batch. That suffices because every request of the batch was sent before this load.
     needsReadIndex = !server.status.reads.isOpen.load(ordering: .acquiring)
     loadAuthState()

@@ -51,9 +51,9 @@ final class ChunkedRange {
   var isWaiting: Bool { stream == nil }
 
   /// Why the range must wait no longer.
-  func expiry(now_ns: UInt64) -> StatusError? {
+  func expiry(now_ns: UInt64, _ timeouts: RangeTimeouts) -> StatusError? {
     if call.hasExpired(now_ns: now_ns) { return .deadlineExceeded }
-    return now_ns >= call.startedAt_ns + RangeLimits.wait_ms * 1_000_000 ? .tooManyLargeRanges : nil
+    return now_ns >= call.startedAt_ns + timeouts.wait_ms * 1_000_000 ? .tooManyLargeRanges : nil
   }
 
   func recordProgress() {

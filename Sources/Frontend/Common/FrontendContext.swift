@@ -18,6 +18,7 @@ package final class FrontendContext: Sendable {
   package let slowRequest_ms: UInt64
   package let http2: HTTP2Limits
   package let http: HTTPOptions
+  let rangeTimeouts: RangeTimeouts
   let group: ReactorGroup
   /// The memory budget of all connections.
   package var memory: MemoryBudget { group.memory }
@@ -26,13 +27,14 @@ package final class FrontendContext: Sendable {
 
   package init(
     server: KVServer, group: ReactorGroup, figures: ServerMetrics, latch: Latch, logger: Logger, requestBytesMax: Int,
-    slowRequest_ms: UInt64,
-    http2: HTTP2Limits = HTTP2Limits(), http: HTTPOptions = HTTPOptions(), usesCertificates: Bool = false,
+    slowRequest_ms: UInt64, http2: HTTP2Limits = HTTP2Limits(), http: HTTPOptions = HTTPOptions(),
+    rangeTimeouts: RangeTimeouts = RangeTimeouts(), usesCertificates: Bool = false,
     metricsPage: @escaping @Sendable (StoreGauges) -> String
   ) {
     self.usesCertificates = usesCertificates
     self.http2 = http2
     self.http = http
+    self.rangeTimeouts = rangeTimeouts
     self.server = server
     self.group = group
     self.metricsPage = metricsPage

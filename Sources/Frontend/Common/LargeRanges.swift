@@ -24,9 +24,9 @@ struct LargeRanges {
   private mutating func schedule() { wakeBy_ns = queue.isEmpty ? .max : queue.hasNext ? 0 : nextCheck_ns }
 
   /// Whether the periodic check is due.
-  mutating func beginCheck(now_ns: UInt64) -> Bool {
+  mutating func beginCheck(now_ns: UInt64, _ timeouts: RangeTimeouts) -> Bool {
     guard now_ns >= nextCheck_ns else { return false }
-    nextCheck_ns = now_ns + RangeLimits.check_ms * 1_000_000
+    nextCheck_ns = now_ns + timeouts.check_ms * 1_000_000
     schedule()
     return true
   }
@@ -65,7 +65,7 @@ extension Calls {
   /// Opens a range whose turn has come. The member's state and the caller's permissions may have changed meanwhile. The
   /// read is still linearizable, because its snapshot is pinned after its ReadIndex round.
   mutating func openAfterWait(_ range: ChunkedRange) throws(StatusError) {
-    if let error = range.expiry(now_ns: now_ns) { throw error }
+    if let error = range.expiry(now_ns: now_ns, context.rangeTimeouts) { throw error }
     defer { range.request.free() }
     var call = range.call
     call.body = range.request.bytes

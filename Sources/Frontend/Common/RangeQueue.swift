@@ -12,11 +12,17 @@ enum RangeLimits {
   /// A waiting request takes one place, and another for each KiB that it holds.
   static var places: Int { 16_384 }
   static var placesPerConnection: Int { 1_024 }
-  static var wait_ms: UInt64 { 300_000 }
+}
+
+package struct RangeTimeouts: Sendable {
+  /// A request that has waited this long for a slot is rejected.
+  package var wait_ms: UInt64 = 300_000
   /// While requests wait, a response that its client does not read for this long loses its slot.
-  static var unread_ms: UInt64 { 2_000 }
+  package var unread_ms: UInt64 = 2_000
   /// The interval between checks for expired requests and unread responses.
-  static var check_ms: UInt64 { 200 }
+  package var check_ms: UInt64 = 200
+
+  package init() {}
 }
 
 /// Why a range is not served at once.

@@ -16,7 +16,7 @@ struct ReadProgress {
   /// Checks are counted instead of time, so that a pause of the server is not blamed on its clients.
   private(set) var idleChecks: UInt64 = 0
 
-  var hasStopped: Bool { idleChecks * RangeLimits.check_ms >= RangeLimits.unread_ms }
+  func hasStopped(_ timeouts: RangeTimeouts) -> Bool { idleChecks * timeouts.check_ms >= timeouts.unread_ms }
 
   mutating func record(_ sample: Sample) {
     var sample = sample

@@ -1,8 +1,8 @@
 // The gRPC frontend: routes HTTP/2 streams through the RPC table to the shared handlers, and sends messages and
 // trailers.
-import CNeedletail
 import NeedletailMVCC
 import NeedletailMember
+import NeedletailThreads
 import NeedletailTransport
 
 struct GRPCFrontend: Frontend {
@@ -222,7 +222,7 @@ struct GRPCFrontend: Frontend {
     var at: Int?
     do throws(StatusError) {
       try calls.admit(call)
-      if _slowPath(stream.pointee.deadline_ns != 0 && stream.pointee.deadline_ns <= nt_nanoseconds()) {
+      if _slowPath(stream.pointee.deadline_ns != 0 && stream.pointee.deadline_ns <= monotonicNanoseconds()) {
         throw StatusError.deadlineExceeded
       }
       if _slowPath(call.rpc == .snapshot) { return beginSnapshot(&calls, session, stream, call) }

@@ -1,5 +1,5 @@
 // The Grpc-Timeout header on the JSON gateway, and ending a call before its response.
-import CNeedletail
+import NeedletailThreads
 import NeedletailTransport
 
 extension HTTPFrontend {
@@ -24,7 +24,7 @@ extension HTTPFrontend {
   func deadlineFailure(_ exchange: HTTPExchange) -> StatusError? {
     switch exchange.deadline {
     case .malformed(let error): error
-    case .at(let at_ns, _): at_ns <= nt_nanoseconds() ? .deadlineExceeded : nil
+    case .at(let at_ns, _): at_ns <= monotonicNanoseconds() ? .deadlineExceeded : nil
     case nil: nil
     }
   }

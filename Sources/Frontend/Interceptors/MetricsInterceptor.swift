@@ -2,8 +2,8 @@
 //
 // Most reads are served within their batch, and all responses of a batch are sent together. The batch's duration is
 // therefore the handling time of each, and two clock readings suffice for all of them.
-import CNeedletail
 import NeedletailMember
+import NeedletailThreads
 import NeedletailTransport
 
 package struct MetricsInterceptor: Interceptor {
@@ -29,7 +29,7 @@ package struct MetricsInterceptor: Interceptor {
     guard method != MetricsInterceptor.none else { return }
     let methods = method == MetricsInterceptor.several ? 0..<RPC.count : method..<method &+ 1
     method = MetricsInterceptor.none
-    let took_ns = nt_nanoseconds() &- batchStart_ns
+    let took_ns = monotonicNanoseconds() &- batchStart_ns
     for i in methods where responseCounts[i] > 0 {
       metrics.handling(i).record(took_ns, times: UInt64(responseCounts[i]))
       responseCounts[i] = 0

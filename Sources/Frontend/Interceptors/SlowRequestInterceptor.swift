@@ -2,8 +2,8 @@
 //
 // The kernel's coarse clock has a resolution of a few ms, which suffices for a threshold of hundreds of ms. It costs a
 // few ns per request.
-import CNeedletail
 import Logging
+import NeedletailThreads
 import NeedletailTransport
 
 package struct SlowRequestInterceptor: Interceptor {
@@ -20,7 +20,7 @@ package struct SlowRequestInterceptor: Interceptor {
     // Never log streams or parked calls, because their duration depends on clients and not on the server.
     if _slowPath(call.rpc.isStream || call.rpc.isPatient) { return }
     let isDeferred = call.body.baseAddress == nil && call.rpc.isDeferred
-    let now_ms = isDeferred ? nt_nanoseconds() / 1_000_000 : nt_coarse_milliseconds()
+    let now_ms = isDeferred ? monotonicNanoseconds() / 1_000_000 : coarseMilliseconds()
     // The coarse clock may still be behind the call's start.
     let took_ms = now_ms &- min(now_ms, call.startedAt_ns / 1_000_000)
     if _slowPath(took_ms >= threshold_ms) { log.write(call, outcome, took_ms: took_ms, connection) }
@@ -37,7 +37,7 @@ package final class SlowRequestLog {
   package init(_ logger: Logger) { self.logger = logger }
 
   func write(_ call: Call, _ outcome: Outcome, took_ms: UInt64, _ connection: ConnectionPointer?) {
-    let now = nt_coarse_milliseconds()
+    let now = coarseMilliseconds()
     if now &- second_ms >= 1_000 {
       second_ms = now
       written = 0

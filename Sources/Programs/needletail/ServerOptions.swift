@@ -23,6 +23,7 @@ struct ServerOptions: Sendable {
   var reactors = ReactorOptions()
   var http = HTTPOptions()
   var http2 = HTTP2Limits()
+  var rangeTimeouts = RangeTimeouts()
   var hugePages = HugePages.Setting.auto
   var headSearch = HeadSearch.auto
   var slowRequest_ms: UInt64 = 300
@@ -45,5 +46,17 @@ struct ServerOptions: Sendable {
     node.database.slack = 0
     node.warmsCache = true
     reactors.count = min(Processors.count, 32)
+    #if DEBUG || TEST_CLOCK
+      if ClockOffset.isInFile { lengthenTimeouts() }
+    #endif
   }
+
+  #if DEBUG || TEST_CLOCK
+    /// A test that advances the clock must reach no timeout otherwise, and these have no flag.
+    private mutating func lengthenTimeouts() {
+      let (hour_ms, year_ms): (UInt64, UInt64) = (3_600_000, 365 * 24 * 3_600_000)
+      (reactors.limits.greeting_ms, reactors.limits.stall_ms, http2.stall_ms) = (year_ms, year_ms, year_ms)
+      (rangeTimeouts.wait_ms, rangeTimeouts.unread_ms, rangeTimeouts.check_ms) = (year_ms, hour_ms, hour_ms / 10)
+    }
+  #endif
 }

@@ -70,8 +70,8 @@ struct ServerProcess {
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
       requestBytesMax: options.node.requestLimit, slowRequest_ms: options.slowRequest_ms,
-      http2: options.http2, http: httpOptions(reactors), usesCertificates: configuration.users.usesCertificates,
-      metricsPage: page.render)
+      http2: options.http2, http: httpOptions(reactors), rangeTimeouts: options.rangeTimeouts,
+      usesCertificates: configuration.users.usesCertificates, metricsPage: page.render)
     try memberSecurity?.start()
     do { try node.start() } catch { throw .thread(error) }
     let others = node.mismatchedMembers()

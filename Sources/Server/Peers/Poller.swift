@@ -60,7 +60,7 @@ final class Poller {
   static func timeout_ms(until due_ns: UInt64?) -> Int32 {
     guard let due_ns else { return -1 }
     let now_ns = monotonicNanoseconds()
-    return due_ns <= now_ns ? 0 : Int32(clamping: (due_ns - now_ns) / 1_000_000 + 1)
+    return due_ns <= now_ns ? 0 : ClockOffset.timeout(ms: Int32(clamping: (due_ns - now_ns) / 1_000_000 + 1))
   }
 
   /// The ready events, valid until the next call. A negative timeout waits indefinitely.

@@ -88,7 +88,7 @@ package final class JWTKeys: @unchecked Sendable {
   func token(_ name: String, revision: UInt64) throws(StatusError) -> String {
     var text = OutBuffer()
     defer { text.free() }
-    text.append("{\"exp\":\(time(nil) + ttl_s),\"revision\":\(revision),\"username\":")
+    text.append("{\"exp\":\(wallSeconds() + ttl_s),\"revision\":\(revision),\"username\":")
     JSONText.append(name, to: &text)
     text.append("}")
     let head = Array("{\"alg\":\"\(method)\",\"typ\":\"JWT\"}".utf8)
@@ -130,7 +130,7 @@ package final class JWTKeys: @unchecked Sendable {
     func text(_ number: Int) -> [UInt8]? { fields.last { $0.0 == number }?.2 }
     func value(_ number: Int) -> UInt64? { fields.last { $0.0 == number }?.1 }
     guard text(1) == Array(method.utf8), let name = text(11), let revision = value(12), revision > 0 else { return nil }
-    guard let left_s = JWTDates(body)?.secondsLeft(at: time(nil)) else { return nil }
+    guard let left_s = JWTDates(body)?.secondsLeft(at: wallSeconds()) else { return nil }
     return TokenSession(
       Caller(.jwt, name, revision: revision), until_ns: monotonicNanoseconds() + left_s * 1_000_000_000)
   }

@@ -1,6 +1,6 @@
 // Decides whether a reactor polls before it sleeps. Waking a sleeping CPU takes longer than serving a get, but polling pays only if
 // the next request arrives in time. So the reactor polls only while its recent idle periods were short.
-import CNeedletail
+import NeedletailThreads
 
 struct BusyPoll {
   /// The longest poll; 0 disables polling.
@@ -26,14 +26,14 @@ struct BusyPoll {
       _ = wait(sleep_ms)
       return 0
     }
-    let start = nt_nanoseconds()
+    let start = monotonicNanoseconds()
     var (isReady, polled) = (false, UInt64(0))
     while pays, !isReady, polled < limit_ns {
       isReady = wait(0)
-      polled = nt_nanoseconds() - start
+      polled = monotonicNanoseconds() - start
     }
     if !isReady { _ = wait(sleep_ms) }
-    record(idle_ns: nt_nanoseconds() - start)
+    record(idle_ns: monotonicNanoseconds() - start)
     return polled
   }
 }

@@ -6,7 +6,7 @@ extension ConnectionTable {
   /// Starts a sweep if one is due.
   mutating func beginSweep() {
     if _slowPath(group.memory.isExhausted != isMemoryShort) { adapt() }
-    guard sweep.begin(now_ms: now_ms, isStopping: isStopping) else { return }
+    guard sweep.begin(now_ms: now_ms, period_ms: limits.sweep_ms, isStopping: isStopping) else { return }
     if isMemoryShort { rotateExemptions() }
     buffers.trim()
     balance()

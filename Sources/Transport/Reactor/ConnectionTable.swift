@@ -5,6 +5,7 @@
 
 import CNeedletail
 import Glibc
+import NeedletailThreads
 
 @usableFromInline
 package struct ConnectionTable {
@@ -46,7 +47,7 @@ package struct ConnectionTable {
     slots = ConnectionSlots(capacity: capacity)
     lists = WorkLists(capacity: capacity)
     migration = Migration(capacity: capacity)
-    now_ms = nt_coarse_milliseconds()
+    now_ms = coarseMilliseconds()
   }
 
   /// How long the loop may sleep. Mutating, because the caller would otherwise copy the whole table.
@@ -54,15 +55,15 @@ package struct ConnectionTable {
     if resumedCount > 0 { return 0 }
     // A closed connection has freed the budget, and the next batch resumes the calls that waited for it.
     if _slowPath(isMemoryShort), !group.memory.isExhausted { return 0 }
-    let most: Int32 = isStopping ? Sweep.stoppingPeriod_ms : SweepTimer.period_ms
+    let most = ClockOffset.timeout(ms: isStopping ? Sweep.stoppingPeriod_ms : limits.sweep_ms)
     guard wakeBy_ns != .max else { return most }
-    let now = nt_nanoseconds()
+    let now = monotonicNanoseconds()
     return wakeBy_ns <= now ? 0 : min(most, Int32(clamping: (wakeBy_ns - now) / 1_000_000 + 1))
   }
 
   /// The transport calls this when its wait has ended.
   mutating func beginBatch() {
-    now_ms = nt_coarse_milliseconds()
+    now_ms = coarseMilliseconds()
     lists.checkInvariants(capacity: capacity)
     plaintext.beginBatch()
     beginSweep()

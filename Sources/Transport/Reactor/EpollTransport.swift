@@ -43,7 +43,7 @@ package struct EpollTransport: Transport {
   ) throws(ReactorError) {
     epoll = nt_epoll_create()
     guard epoll >= 0 else { throw ReactorError(call: "epoll_create", code: -epoll) }
-    do { timer = try SweepTimer() } catch {
+    do { timer = try SweepTimer(period_ms: limits.sweep_ms) } catch {
       close(epoll)
       throw error
     }
@@ -92,7 +92,7 @@ package struct EpollTransport: Transport {
   private mutating func poll() throws(ReactorError) {
     var n: Int32 = 0
     let sleep_ms = listeners.sleep_ms(table.sleep_ms(), table.now_ms)
-    let polled_ns = busyPoll.wait(sleep_ms: SweepTimer.timeout(sleep_ms)) { [epoll, events] in
+    let polled_ns = busyPoll.wait(sleep_ms: timer.timeout(sleep_ms)) { [epoll, events] in
       n = nt_epoll_wait(epoll, events, Int32(EpollTransport.eventCapacity), $0)
       return n != 0
     }

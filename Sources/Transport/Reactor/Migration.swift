@@ -1,6 +1,6 @@
 // The state for moving connections away from a reactor: its load, the target, and the connections that are ready to go.
-import CNeedletail
 import Glibc
+import NeedletailThreads
 
 struct Migration {
   private var meter = LoadMeter()
@@ -43,11 +43,11 @@ private struct LoadMeter {
   /// Time spent polling, which is CPU time but not load.
   var polled_ns: UInt64 = 0
   private var cpu_ns = LoadMeter.threadCPU_ns
-  private var since_ns = nt_nanoseconds()
+  private var since_ns = monotonicNanoseconds()
 
   /// The load since the last call, in thousandths.
   mutating func takeLoad() -> Int {
-    let (cpu, now) = (LoadMeter.threadCPU_ns, nt_nanoseconds())
+    let (cpu, now) = (LoadMeter.threadCPU_ns, monotonicNanoseconds())
     let busy = cpu - cpu_ns - min(polled_ns, cpu - cpu_ns)
     defer { (cpu_ns, since_ns, polled_ns) = (cpu, now, 0) }
     return Int(min(1_000, busy * 1_000 / max(1, now - since_ns)))

@@ -23,6 +23,8 @@ package struct ReactorLimits: Sendable {
   package var leave_ms: UInt64 = 5_000
   /// How long to wait for the peer to close after the last response.
   package var linger_ms: UInt64 = 1_000
+  /// The period of the sweep, which enforces the timeouts above and frees idle buffers. At least 20 ms.
+  package var sweep_ms: Int32 = 500
   /// How long the reactor may poll before it sleeps; 0 disables polling.
   package var busyPoll_ns: UInt64 = 0
   package var balancing = Balancing.load

@@ -57,7 +57,7 @@ package struct RingTransport: Transport {
       Self.close(ring)
       return nil
     }
-    do { timer = try SweepTimer() } catch {
+    do { timer = try SweepTimer(period_ms: limits.sweep_ms) } catch {
       Self.close(ring)
       throw error
     }
@@ -118,7 +118,7 @@ package struct RingTransport: Transport {
     var rc: Int32 = 0
     // Wait at most 1 ms if a submission must be retried. The failed submission produces no completion to end the wait,
     // and it may have been the timer's poll.
-    let timeout_ms = retryCount > 0 || mustWatch ? min(sleep_ms, 1) : SweepTimer.timeout(sleep_ms)
+    let timeout_ms = retryCount > 0 || mustWatch ? min(sleep_ms, 1) : timer.timeout(sleep_ms)
     let polled_ns = busyPoll.wait(sleep_ms: timeout_ms) { [ring, head] in
       rc = nt_ring_wait(ring, $0)
       return rc != 0 || nt_ring_tail(ring) != head

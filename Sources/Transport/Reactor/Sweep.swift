@@ -10,11 +10,11 @@ struct Sweep {
 
   /// Starts a sweep if one is due.
   @inline(__always)
-  mutating func begin(now_ms: UInt64, isStopping: Bool) -> Bool {
+  mutating func begin(now_ms: UInt64, period_ms: Int32, isStopping: Bool) -> Bool {
     guard now_ms >= due_ms else { return false }
     // Make the next sweep due 10 ms before the timer fires. The clock is coarse, and a sweep that is not yet due when
     // the timer fires would wait a whole period.
-    due_ms = now_ms + UInt64(isStopping ? Self.stoppingPeriod_ms : SweepTimer.period_ms - 10)
+    due_ms = now_ms + UInt64(isStopping ? Self.stoppingPeriod_ms : period_ms - 10)
     (isRunning, nextSlot) = (true, 0)
     return true
   }

@@ -5,17 +5,17 @@ import CNeedletail
 import Glibc
 
 struct SweepTimer {
-  static var period_ms: Int32 { 500 }
-
   let descriptor: Int32
+  private let period_ms: Int32
 
-  init() throws(ReactorError) {
-    descriptor = nt_periodic_timer(Self.period_ms)
+  init(period_ms: Int32) throws(ReactorError) {
+    self.period_ms = period_ms
+    descriptor = nt_periodic_timer(period_ms)
     guard descriptor >= 0 else { throw ReactorError(call: "timerfd_create", code: -descriptor) }
   }
 
   /// The timeout for a wait that must end within `sleep_ms`; -1 for no timeout.
-  static func timeout(_ sleep_ms: Int32) -> Int32 { sleep_ms >= period_ms ? -1 : sleep_ms }
+  func timeout(_ sleep_ms: Int32) -> Int32 { sleep_ms >= period_ms ? -1 : sleep_ms }
 
   /// Reads the timer. The kernel does not start the next period until then.
   func acknowledge() {

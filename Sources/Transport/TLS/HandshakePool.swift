@@ -5,7 +5,6 @@
 // round-robin by source network, so a source that opens many delays only itself. The handshakes in progress are limited
 // per source and in total. At a limit, a new handshake evicts the oldest stalled one. Within a source the newest starts
 // first, because its client is the most likely to be still waiting.
-import CNeedletail
 import NeedletailThreads
 import Synchronization
 
@@ -166,7 +165,7 @@ package final class HandshakePool: @unchecked Sendable {
       defer { settle(key) }
       guard makeRoom(key), let connection = takeNewHandshake(key) else { continue }
       connection.isCounted = true
-      connection.begunAt_ms = nt_coarse_milliseconds()
+      connection.begunAt_ms = coarseMilliseconds()
       pending += 1
       sources[key]?.pending += 1
       sources[key]?.begun.append(connection)
@@ -201,7 +200,7 @@ package final class HandshakePool: @unchecked Sendable {
   /// Evicts a handshake that is waiting for its client and is older than `patience_ms`.
   private func end(_ connection: SecureConnection?) -> Bool {
     guard let connection, !connection.isWithPool,
-      nt_coarse_milliseconds() >= connection.begunAt_ms + limits.patience_ms
+      coarseMilliseconds() >= connection.begunAt_ms + limits.patience_ms
     else { return false }
     connection.hasLeft = true
     uncount(connection)

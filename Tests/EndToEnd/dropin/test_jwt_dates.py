@@ -5,7 +5,7 @@ import json
 import time
 
 import pytest
-from harness.testbed import wait_for
+from harness.clock import HOUR, Clock
 from harness.users import WRONG_TOKEN, Caller, enable_users
 from launcher import Launcher
 from tokens import Signer
@@ -16,10 +16,14 @@ def signer(module_launcher: Launcher) -> Signer:
     return Signer(str(module_launcher.directory), "HS256")
 
 
+def start(launcher: Launcher, signer: Signer) -> Caller:
+    node = launcher.node().start("--bcrypt-cost=4", f"--auth-token=jwt,sign-method=HS256,priv-key={signer.key},ttl=24h")
+    return enable_users(node.ready().port)[0]
+
+
 @pytest.fixture(scope="module")
 def root(module_launcher: Launcher, signer: Signer) -> Caller:
-    node = module_launcher.node().start("--bcrypt-cost=4", f"--auth-token=jwt,sign-method=HS256,priv-key={signer.key},ttl=1h")
-    return enable_users(node.ready().port)[0]
+    return start(module_launcher, signer)
 
 
 def token(root: Caller, signer: Signer, **claims: float) -> str:
@@ -36,17 +40,14 @@ def test_fractional_date(root: Caller, signer: Signer, claim: str, offset: float
     assert alice.error("kv/range", key=b"m") == error
 
 
-def test_guard_watch_outlives_its_token(root: Caller, signer: Signer) -> None:
-    # On a slow machine the token can expire before the watch exists. The next attempt then gets more time.
-    for seconds in (2, 8, 32):
-        alice = Caller(root.port, token(root, signer, exp=int(time.time()) + seconds))
-        with contextlib.closing(alice.send("watch", {"create_request": {"key": b"m"}})) as connection:
-            messages = (json.loads(line) for line in connection.getresponse())
-            created = next(messages).get("result", {})
-            if not created.get("created") or created.get("canceled"):
-                continue
-            wait_for("the token to expire", lambda alice=alice: alice.error("kv/range", key=b"m") == WRONG_TOKEN)
-            root.do("kv/put", key=b"m")
-            assert "events" in next(messages)["result"]
-            return
-    pytest.fail(f"no watch was created: {created}")
+def test_guard_watch_outlives_its_token(clocked_launcher: Launcher, clock: Clock, signer: Signer) -> None:
+    root = start(clocked_launcher, signer)
+    alice = Caller(root.port, token(root, signer, exp=int(time.time()) + HOUR))
+    with contextlib.closing(alice.send("watch", {"create_request": {"key": b"m"}})) as connection:
+        messages = (json.loads(line) for line in connection.getresponse())
+        created = next(messages)["result"]
+        assert created["created"] and not created.get("canceled")
+        clock.advance(HOUR + 1)
+        assert alice.error("kv/range", key=b"m") == WRONG_TOKEN
+        root.do("kv/put", key=b"m")
+        assert "events" in next(messages)["result"]

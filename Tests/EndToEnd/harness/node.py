@@ -86,6 +86,8 @@ class Node(Process):
             "listen-peer-urls": peer_url, "initial-advertise-peer-urls": peer_url}
         self.bootstrap_flags: list[str] = []
         self.flags = list(flags)
+        # Environment variables for every start.
+        self.variables: dict[str, str] = {}
         # A command that runs the server, such as `nsenter`.
         self.wrapper: Sequence[str] = ()
         self.tls: ssl.SSLContext | None = None
@@ -127,7 +129,7 @@ class Node(Process):
             arguments = [f"--config-file={file}"]
         arguments += [*self.bootstrap_flags, *self.flags, *flags, *more]
         self.launch([*self.wrapper, *wrapper, program or str(self.program), *arguments],
-                    cwd=self.cwd, env=environment() | dict(variables or {}), pass_fds=pass_fds)
+                    cwd=self.cwd, env=environment() | self.variables | dict(variables or {}), pass_fds=pass_fds)
         return self
 
     def launch(self, command: Sequence[str], **options: Any) -> None:

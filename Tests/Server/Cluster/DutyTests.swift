@@ -11,28 +11,26 @@ import Testing
 
 @Suite(.serialized) struct DutyTests {
   /// Only the leader tracks expiry. The other members do not see renewals, so they would consider the lease expired.
-  @Test func aLeaseRenewedThroughAnyMemberExpiresOnlyAfterRenewalsStop() throws {
-    try DelayMeter.repeatIfDelayed(by: .seconds(1)) { meter in
-      let cluster = try RunningCluster { options in
-        options.consensus.leases.ttlMin = 1
-        options.consensus.leases.grace_ms = 0
-        options.consensus.leases.tick_ms = 50
-      }
-      let clients = try cluster.servers.indices.map { try cluster.client($0) }
-      let follower = clients[cluster.followers()[0]]
-      let lease = try meter.step { try follower.grantLease(ttl: 3) }
-      var put = PutRequest(key: Array("kept".utf8), value: [1])
-      put.lease = lease.id
-      _ = try meter.step { try clients[0].put(put) }
-      for turn in 0..<20 {
-        try meter.step { () throws in
-          usleep(200_000)
-          #expect(try clients[turn % 3].keepLeaseAlive(lease.id).ttl == 3, "turn \(turn)")
-        }
-      }
-      #expect(try meter.step { try clients[1].range(RangeRequest(.key(put.key))) }.kvs.count == 1)
-      for client in clients { #expect(try eventually { try client.range(RangeRequest(.key(put.key))).kvs.isEmpty }) }
+  @Test(.testClock) func aLeaseRenewedThroughAnyMemberExpiresOnlyAfterRenewalsStop() throws {
+    let cluster = try RunningCluster()
+    let clients = try cluster.servers.indices.map { try cluster.client($0) }
+    let lease = try clients[cluster.followers()[0]].grantLease(ttl: 3_600)
+    var put = PutRequest(key: Array("kept".utf8), value: [1])
+    put.lease = lease.id
+    _ = try clients[0].put(put)
+    for turn in 0..<6 {
+      TestClock.advance(ms: hour_ms / 3)
+      #expect(try clients[turn % 3].keepLeaseAlive(lease.id).ttl == 3_600, "turn \(turn)")
     }
+    #expect(try clients[1].range(RangeRequest(.key(put.key))).kvs.count == 1)
+    // A jump interrupts the peers' connections. If that causes an election, the new leader grants the lease its TTL anew.
+    let hasExpired = try eventually {
+      guard try clients[0].leaseTimeToLive(lease.id).ttl > 0 else { return true }
+      TestClock.advance(ms: hour_ms)
+      return false
+    }
+    #expect(hasExpired)
+    for client in clients { #expect(try eventually { try client.range(RangeRequest(.key(put.key))).kvs.isEmpty }) }
   }
 
   /// One member responds to the grant, and the next request may go to another.

@@ -175,7 +175,7 @@ static inline long nt_send_pieces(int fd, struct iovec *_Nonnull pieces, size_t 
 static inline int nt_periodic_timer(int period_ms) {
   int fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
   if (fd < 0) return -errno;
-  struct timespec period = {.tv_nsec = period_ms * 1000000l};
+  struct timespec period = {.tv_sec = period_ms / 1000, .tv_nsec = period_ms % 1000 * 1000000l};
   struct itimerspec setting = {.it_interval = period, .it_value = period};
   if (timerfd_settime(fd, 0, &setting, NULL) == 0) return fd;
   int code = errno;
