@@ -14,7 +14,6 @@ BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --
               -Xswiftc -DTEST_CLOCK
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
-LONG_TESTS = $(shell grep '^[/A-Z]' .ci/long-tests | paste -sd '|')
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|History|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
 QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds|ServerTests\.($(QUICK_SERVER))Tests
@@ -24,6 +23,9 @@ PYTHON    = .venv-test/bin/python
 JOBS     ?= 6
 END_TO_END = $(PYTHON) -m pytest Tests/EndToEnd -v --durations=25
 SCRIPTS  ?=
+# Swift and Python tests that are marked `long` run in `make test-full`, and the others in `make test`.
+TEST_TIER ?= all
+TIMES    ?= 20
 DATA     ?= ./default.needletail
 SERVE    ?=
 PREFIX   ?= /usr/local
@@ -47,14 +49,14 @@ endif
 .PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
         wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
-        test-mixed-python list-end-to-end test-speed .build-toolchain bench figures check lint lint-swift lint-python docs messages server-flags
+        test-mixed-python test-repeat list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
 
 # $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
 describe = awk -F ':.*\#\# ' 'BEGIN { print "$(1)" } /^($(2)):.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 help: ## List the common targets
 	@$(call describe,Build and run,deps|build|serve|cluster|bench)
-	@$(call describe,\nTest,quick|test|test-full|check)
+	@$(call describe,\nTest,quick|test|test-full|test-repeat|check)
 	@$(call describe,\nInstall and package,static|install|lib|install-lib|deb|image|wheel)
 	@$(call describe,\nMore,help-all)
 
@@ -143,7 +145,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
 	@echo "make test: 12 to 22 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
 	@$(prepare-tests)
-	@SKIP='$(LONG_TESTS)' KEYWORDS='not test_py_lmdb.py' .ci/stages --jobs 3 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
+	@TEST_TIER=short .ci/stages --jobs 3 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
 	  test-released-data:build-test-lib
 
@@ -151,7 +153,7 @@ test: ## Run the tests for every commit: unit tests, C, Python, released data an
 test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, other end-to-end tests, interfaces, mixed versions and instruction counts
 	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
-	@MARKS='not smoke' FILTER='$(LONG_TESTS)' KEYWORDS=test_py_lmdb.py .ci/stages --jobs 2 $@ \
+	@TEST_TIER=long MARKS='not smoke' .ci/stages --jobs 2 $@ \
 	  build-tests build build-released lib:build test-unit:build-tests \
 	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
 	  test-mixed-python:build-released,build-test-lib test-python:build-test-lib \
@@ -179,7 +181,7 @@ build-released: deps-basic
 	.ci/previous-release 0.5.0
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
-	$(UNIT_TESTS) --filter '$(FILTER)' --skip '$(SKIP)'
+	$(UNIT_TESTS) --tier $(TEST_TIER) --filter '$(FILTER)' --skip '$(SKIP)'
 
 test-lib: build-test-lib ## Test the C library under sanitizers, and with reader and writer processes that are stopped and killed
 	Tests/C/run .build-test/lib
@@ -187,8 +189,11 @@ test-lib: build-test-lib ## Test the C library under sanitizers, and with reader
 # $(call test-wheel,DIST_DIR,SITE_DIR)
 test-wheel = NEEDLETAIL_DIST=$(CURDIR)/$(1) PYTHONPATH=$(CURDIR)/$(2) PYTHONMALLOC=debug $(PYTHON) -m pytest python/tests --durations=10
 
+python-tier-short = $() and not long
+python-tier-long  = $() and long
 test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own tests (KEYWORDS=expression: pytest's -k)
-	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)'
+	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)' \
+	  -m 'not soak and not mixed and not release$(python-tier-$(TEST_TIER))'
 
 test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
 	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m 'mixed and not release' python/tests/test_previous_release.py --durations=5
@@ -232,6 +237,11 @@ test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with py
 	$(SWIFT_BUILD) -c release --product swift-client-bench
 	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED) --scripts='$(SCRIPTS)'
+
+test-repeat: build-tests $(if $(KEYWORDS),deps-test build) ## Run tests 20 times with fresh seeds on a busy core (FILTER=regex: Swift tests; KEYWORDS=expression: end-to-end tests; TIMES=n)
+	$(if $(FILTER)$(KEYWORDS),,$(error choose the tests with FILTER=regex or KEYWORDS=expression))
+	$(if $(FILTER),.ci/repeat --times $(TIMES) $(UNIT_TESTS) --filter '$(FILTER)')
+	$(if $(KEYWORDS),.ci/repeat --times $(TIMES) $(END_TO_END) -k '$(KEYWORDS)' --programs=$(PRODUCTS) --tools=$(TESTED))
 
 list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list

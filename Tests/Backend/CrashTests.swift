@@ -1,6 +1,7 @@
 // A crash at every operation of small workloads. Recovery opens the last acknowledged checkpoint or the one in flight,
 // intact and with no leaked page. The database then accepts writes, even if the recovery crashes too.
 
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
@@ -101,20 +102,22 @@ struct CrashTests {
   }
 
   /// Batches spill to the file in parts, and a crash interrupts each write.
-  @Test(arguments: seeds(4)) func aCrashWhileEvictingUncommittedPagesRecoversToAnIntactCheckpoint(
+  @Test(.tags(.long), arguments: seeds(4)) func aCrashWhileEvictingUncommittedPagesRecoversToAnIntactCheckpoint(
     seed: UInt64
   ) throws {
     try explore(seed: seed &+ 2000, steps: 7, pageSize: 512, largeValues: seed % 4 == 0, spills: true)
   }
 
   /// Checkpoints that sync in steps, with batches between the steps.
-  @Test(arguments: seeds(4)) func aCrashDuringAnIncrementalCheckpointRecoversToItOrToThePreviousOne(
+  @Test(.tags(.long), arguments: seeds(4)) func aCrashDuringAnIncrementalCheckpointRecoversToItOrToThePreviousOne(
     seed: UInt64
   ) throws {
     try explore(seed: seed &+ 3000, steps: 14, pageSize: 512, largeValues: false, spills: seed % 4 == 0, isPaced: true)
   }
 
-  @Test(arguments: seeds(4)) func aCrashDuringACheckpointConcurrentWithWritesRecoversToAnIntactCheckpoint(seed: UInt64)
+  @Test(.tags(.long), arguments: seeds(4)) func aCrashDuringACheckpointConcurrentWithWritesRecoversToAnIntactCheckpoint(
+    seed: UInt64
+  )
     throws
   {
     try explore(
@@ -123,7 +126,9 @@ struct CrashTests {
   }
 
   /// A copy-on-write disk is full at random times. An operation that finds no free space has no effect.
-  @Test(arguments: seeds(8)) func theDatabaseRecoversFromACrashAtAnyPointWhileTheDiskIsIntermittentlyFull(seed: UInt64)
+  @Test(.tags(.long), arguments: seeds(8)) func theDatabaseRecoversFromACrashAtAnyPointWhileTheDiskIsIntermittentlyFull(
+    seed: UInt64
+  )
     throws
   {
     let explorer = CrashExplorer(seed: seed, pageSize: 512)

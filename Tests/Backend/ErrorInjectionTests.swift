@@ -1,18 +1,21 @@
 // A fault at every operation gives a typed error. The database then rejects writes but still serves reads, and the disk
 // opens as one of the legal states. A full disk does not latch: the batch fails and the next one works.
 
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
 @testable import NeedletailSimulator
 
 struct ErrorInjectionTests {
-  @Test(arguments: seeds(3)) func aDiskFaultAtAnyIOOperationLeavesTheDatabaseRecoverable(seed: UInt64) throws {
+  @Test(.tags(.long), arguments: seeds(3)) func aDiskFaultAtAnyIOOperationLeavesTheDatabaseRecoverable(seed: UInt64)
+    throws
+  {
     try everyOperation(seed, spills: false)
   }
 
   /// Batches spill to the file in parts. A fault in one part fails the batch.
-  @Test(arguments: seeds(1)) func anIOErrorWhileEvictingUncommittedPagesLeavesTheDatabaseRecoverable(
+  @Test(.tags(.long), arguments: seeds(1)) func anIOErrorWhileEvictingUncommittedPagesLeavesTheDatabaseRecoverable(
     seed: UInt64
   ) throws {
     try everyOperation(seed &* 2 &+ 1, spills: true)

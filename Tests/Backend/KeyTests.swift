@@ -1,6 +1,7 @@
 // The key rules, directly: empty values, keys of one byte, keys that agree in their first 8, 16, 64 bytes, keys outside the
 // tree's present prefix, the longest keys, on every page size; and all insertion orders of small nasty sets.
 
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
@@ -39,7 +40,7 @@ struct KeyTests {
     return groups
   }
 
-  @Test(arguments: [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536])
+  @Test(.tags(.long), arguments: [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536])
   func keysOfExtremeLengthsOrWithSharedPrefixesAreStoredAndDeletedAtEveryPageSize(pageSize: Int) throws {
     var random = SeededGenerator(UInt64(pageSize))
     let store = SimulatedPageStore(capacity: 32 << 20)

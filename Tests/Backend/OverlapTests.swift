@@ -3,6 +3,7 @@
 import Glibc
 import NeedletailThreads
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
@@ -42,7 +43,8 @@ struct OverlapTests {
   private struct Aborted: Error {}
 
   /// `outlasts`: the checkpoint begins inside the update and is written after it.
-  @Test(arguments: [(Ending.commit, false), (.commit, true), (.abort, false), (.abort, true), (.kill, false)])
+  @Test(
+    .tags(.long), arguments: [(Ending.commit, false), (.commit, true), (.abort, false), (.abort, true), (.kill, false)])
   func crashRecoveryFromACheckpointBegunMidTransactionShowsNoUncommittedChanges(ending: Ending, outlasts: Bool)
     throws
   {

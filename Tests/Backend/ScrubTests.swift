@@ -3,6 +3,7 @@
 
 import Foundation
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
@@ -198,7 +199,9 @@ struct ScrubTests {
   }
 
   /// A writer frees, reuses and rewrites pages as fast as it can, with checkpoints. The scrub raises no false alarm.
-  @Test(arguments: seeds(2)) func aScrubDuringConcurrentWritesRaisesNoFalseAlarmAndLaterFindsAFlippedBit(seed: UInt64)
+  @Test(.tags(.long), arguments: seeds(2)) func aScrubDuringConcurrentWritesRaisesNoFalseAlarmAndLaterFindsAFlippedBit(
+    seed: UInt64
+  )
     throws
   {
     let directory = try TemporaryDirectory()

@@ -1,6 +1,7 @@
 // A shrink returns the file's tail to the file system. Nothing is lost, readers keep their snapshots, and a crash at
 // any operation leaves an intact database.
 
+import TestSupport
 import Testing
 
 @testable import NeedletailBackend
@@ -132,7 +133,9 @@ struct ShrinkTests {
   }
 
   /// A crash at every operation of a shrink and of the following writes.
-  @Test(arguments: seeds(3)) func aCrashAtAnyPointWhileShrinkingTheFileRecoversToAValidCheckpoint(seed: UInt64) throws {
+  @Test(.tags(.long), arguments: seeds(3)) func aCrashAtAnyPointWhileShrinkingTheFileRecoversToAValidCheckpoint(
+    seed: UInt64
+  ) throws {
     let explorer = CrashExplorer(seed: seed, pageSize: 1024)
     let store = SimulatedPageStore()
     let database = try Database(store: store, path: "simulated", options: options(pageSize: 1024))

@@ -107,7 +107,7 @@ private func checkedNodes(_ bytes: [UInt8]) -> [Page] {
   }
 
   /// A node holds four of these keys, so the counts end at every position of the last branch on three levels.
-  @Test(arguments: Array(stride(from: 1, through: 220, by: 3)))
+  @Test(.tags(.long), arguments: Array(stride(from: 1, through: 220, by: 3)))
   func everyBranchPageHasAtLeastTwoChildren(count: Int) throws {
     let nodes = try roundTrip([("key", pairs(count, keySize: 900))])
     #expect(nodes.contains { $0.flags == 1 } == (count > 4))

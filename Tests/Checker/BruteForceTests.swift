@@ -1,10 +1,11 @@
 // Compares the checker's verdict with a search of every order under plain specifications. The thousands of small random
 // histories come from correct and from faulty stores.
+import TestSupport
 import Testing
 
 @testable import NeedletailChecker
 
-@Suite struct BruteForceTests {
+@Suite(.tags(.long)) struct BruteForceTests {
   /// Compares the verdicts, and prints how many histories were linearizable.
   private func compare<S: Specification>(_ kind: S.Type, _ name: String, histories: Int, calls: Int) {
     var linearizable = 0

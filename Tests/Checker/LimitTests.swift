@@ -1,5 +1,6 @@
 // Long histories stay quick, hard ones stay within their limits, and a limit is never a pass.
 import Foundation
+import TestSupport
 import Testing
 
 @testable import NeedletailChecker
@@ -87,7 +88,7 @@ import Testing
 
   /// In each history, only a read of a past revision, hundreds of operations later, refutes a guess about a call without
   /// a response. In the first history that call is a compaction.
-  @Test(arguments: [3_029_030_897, 1_080] as [UInt64])
+  @Test(.tags(.long), arguments: [3_029_030_897, 1_080] as [UInt64])
   func theCheckerUsesLaterReadsOfPastRevisionsToPlaceUnansweredCalls(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let history = RecordedHistory<StoreSpecification>(
@@ -95,7 +96,7 @@ import Testing
     #expect(try check(history.text, Limits(seconds: 300, bytes: 64 << 20)) == .linearizable)
   }
 
-  @Test(arguments: [3, 12])
+  @Test(.tags(.long), arguments: [3, 12])
   func theCheckerFindsValidHistoriesOf10000OperationsLinearizable(processes: Int) throws {
     for seed in seeds(2) {
       var random = SeededGenerator(seed)
@@ -108,7 +109,7 @@ import Testing
     }
   }
 
-  @Test func longValidKeyValueHistoriesAreFoundLinearizable() throws {
+  @Test(.tags(.long)) func longValidKeyValueHistoriesAreFoundLinearizable() throws {
     for seed in seeds(2) {
       var random = SeededGenerator(seed)
       let history = RecordedHistory<TextSpecification<UniqueTexts>>(

@@ -11,7 +11,7 @@ import Testing
   /// 320 seeds run more than a million steps.
   private static let all = seeds(320)
 
-  @Test func aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault() {
+  @Test(.tags(.long)) func aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault() {
     var (faults, coverage) = (FaultCounts(), CoreCoverage())
     var steps = 0
     var answered = 0
@@ -53,7 +53,7 @@ import Testing
     #expect(SimulationReport.run(seed: seed).failure == nil)
   }
 
-  @Test func aSimulationIsDeterministicForItsSeed() {
+  @Test(.tags(.long)) func aSimulationIsDeterministicForItsSeed() {
     var hashes: Set<UInt64> = []
     var settings = ClusterSettings()
     settings.seconds = 1
@@ -68,7 +68,7 @@ import Testing
 
   /// Clock drift beyond the bound of leader leases causes stale reads, which the checker detects. The shrunk run still
   /// fails.
-  @Test func theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults() throws {
+  @Test(.tags(.long)) func theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults() throws {
     var settings = ClusterSettings()
     settings.clocks = .unbounded
     let failure = "the clients' history is not-linearizable"

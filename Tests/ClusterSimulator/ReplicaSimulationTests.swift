@@ -1,9 +1,10 @@
+import TestSupport
 import Testing
 
 @testable import NeedletailClusterSimulator
 
 @Suite struct ReplicaSimulationTests {
-  @Test func aSimulatedReplicaMatchesItsUpstreamAndStaysLinearizableUnderRandomFaults() {
+  @Test(.tags(.long)) func aSimulatedReplicaMatchesItsUpstreamAndStaysLinearizableUnderRandomFaults() {
     var counts: [String: Int] = [:]
     for seed: UInt64 in 1...200 {
       let simulation = ReplicaSimulation(seed: seed)

@@ -228,8 +228,9 @@ private final class GuardedServer {
 }
 
 @Suite struct AccessMatrixTests {
-  @Test(arguments: RaisedAlarm.allCases) private func eachCallIsAllowedOnlyForAuthorizedUsers(alarm: RaisedAlarm) throws
-  {
+  @Test(.tags(.long), arguments: RaisedAlarm.allCases) private func eachCallIsAllowedOnlyForAuthorizedUsers(
+    alarm: RaisedAlarm
+  ) throws {
     let guarded = try GuardedServer(alarm: alarm)
     defer { guarded.server.stop() }
     var count = 0

@@ -54,7 +54,7 @@ import Testing
   }
 
   /// An unread watch is suspended after about 1 MiB, and later resumes without a gap.
-  @Test func theClientCancelsAWatchWhoseEventsAreNotConsumedAndLaterResumesItWithoutAGap() async throws {
+  @Test(.tags(.long)) func theClientCancelsAWatchWhoseEventsAreNotConsumedAndLaterResumesItWithoutAGap() async throws {
     let server = try RunningServer(.auto)
     let client = try client(server)
     let watch = client.watch(WatchRequest(.prefix(bytes("k"))))
@@ -83,7 +83,7 @@ import Testing
 
   /// The connection is lost while a range stream is read slowly. Each key-value pair arrives once, and all have one
   /// revision.
-  @Test func aRangeStreamResumesAtItsRevisionAfterAServerRestart() async throws {
+  @Test(.tags(.long)) func aRangeStreamResumesAtItsRevisionAfterAServerRestart() async throws {
     let directory = try TemporaryDirectory()
     var server = try RunningServer(.auto, directory: directory.path)
     let port = server.port

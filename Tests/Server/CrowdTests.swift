@@ -84,7 +84,7 @@ import Testing
   }
 
   /// Four connections at a time may finish their requests beyond the budget. These pause, continue and never finish.
-  @Test(arguments: NativeFrontendTests.kinds)
+  @Test(.tags(.long), arguments: NativeFrontendTests.kinds)
   func stalledRequestsStopExceedingTheMemoryBudgetAt16MiB(_ kind: ReactorKind) throws {
     let server = try RunningServer(kind, reactors: 1, heldBytesMax: Self.budget)
     defer { server.stop() }

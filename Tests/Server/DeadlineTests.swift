@@ -127,7 +127,8 @@ import Testing
     #expect(looks <= 25 && now <= 110_000_000, "\(looks) looks, the last at \(now) ns")
   }
 
-  @Test(arguments: seeds(3)) func theCallDeadlineTrackerReportsEachOverdueCallExactlyOnceAndNeverAFinishedOne(
+  @Test(.tags(.long), arguments: seeds(3))
+  func theCallDeadlineTrackerReportsEachOverdueCallExactlyOnceAndNeverAFinishedOne(
     seed: UInt64
   ) {
     var generator = SeededGenerator(seed)

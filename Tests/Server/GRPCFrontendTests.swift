@@ -146,7 +146,9 @@ import Testing
   }
 
   /// Covers single frames, windows that close within a response, and chunked responses.
-  @Test(arguments: kinds) func responsesOfAnySizeArriveCompleteWithAnyFlowControlWindow(_ kind: ReactorKind) throws {
+  @Test(.tags(.long), arguments: kinds) func responsesOfAnySizeArriveCompleteWithAnyFlowControlWindow(
+    _ kind: ReactorKind
+  ) throws {
     let server = try RunningServer(kind) { $0.inlineResponseLimit = 1 << 20 }
     defer { server.stop() }
     let writer = try GRPCSocket(server)

@@ -83,7 +83,7 @@ extension PlainSocket {
 
   /// Each line is one of etcd's messages. A pipelined request is served after the snapshot, and so is a request beside an
   /// unread download.
-  @Test(arguments: reactorKinds) func aBackupStreamedByTheJSONGatewayReassemblesIntoAValidSnapshotFile(
+  @Test(.tags(.long), arguments: reactorKinds) func aBackupStreamedByTheJSONGatewayReassemblesIntoAValidSnapshotFile(
     _ kind: ReactorKind
   ) throws {
     let server = try RunningServer(kind)

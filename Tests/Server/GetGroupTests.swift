@@ -57,7 +57,7 @@ import Testing
   }
 
   /// A DeleteRange of one key has the bytes of a get, and is looked up like one.
-  @Test(arguments: NativeFrontendTests.kinds, seeds(1))
+  @Test(.tags(.long), arguments: NativeFrontendTests.kinds, seeds(1))
   func batchedGetsOfManyConnectionsReturnTheSameResponsesAsSingleGets(
     _ kind: ReactorKind, seed: UInt64
   ) throws {

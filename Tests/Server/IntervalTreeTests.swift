@@ -6,7 +6,7 @@ import Testing
 
 @testable import NeedletailServices
 
-@Suite struct IntervalTreeTests {
+@Suite(.tags(.long)) struct IntervalTreeTests {
   private static func keys(_ begin: String, _ end: String) -> WatchedKeys {
     Bytes(begin.utf8).withUnsafeBytes { begin in
       Bytes(end.utf8).withUnsafeBytes { WatchedKeys(key: begin, rangeEnd: $0) }

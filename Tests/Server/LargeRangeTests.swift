@@ -95,7 +95,8 @@ import Testing
     return socket
   }
 
-  @Test(arguments: NativeFrontendTests.kinds) func aRangeResponseHasTheSameBytesWhetherSentInChunksOrWhole(
+  @Test(.tags(.long), arguments: NativeFrontendTests.kinds)
+  func aRangeResponseHasTheSameBytesWhetherSentInChunksOrWhole(
     _ kind: ReactorKind
   ) throws {
     let temporary = try TemporaryDirectory()

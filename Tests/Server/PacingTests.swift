@@ -64,7 +64,7 @@ struct PacingTests {
     #expect(pace.rows == 30 && pace.due_ns == 300_000)
   }
 
-  @Test(arguments: [1, 450, 100_000], [1, 1000])
+  @Test(.tags(.long), arguments: [1, 450, 100_000], [1, 1000])
   func compactionIsPacedToRemoveTwoOldRevisionsPerNewRevision(
     added: Int, rowsMax: Int
   ) {

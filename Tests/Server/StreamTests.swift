@@ -115,7 +115,7 @@ import Testing
 
   /// A client that does not read is sent only its budget. Other watchers and the writers are unaffected. Once it reads,
   /// it receives every event exactly once.
-  @Test(arguments: reactorKinds)
+  @Test(.tags(.long), arguments: reactorKinds)
   func aSlowWatcherBlocksNoOtherClientAndMissesNoEvent(kind: ReactorKind) throws {
     let server = try RunningServer(kind) { options in
       options.watch.streamBytes = 256 << 10

@@ -211,7 +211,8 @@ private final class Story: @unchecked Sendable {
     #expect(watches.contains { !$0.lost.isEmpty }, "compaction took nothing from anybody")
   }
 
-  @Test(arguments: seeds(2)) func everyWatcherReceivesEachMatchingEventOnceAndInOrder(seed: UInt64) throws {
+  @Test(.tags(.long), arguments: seeds(2)) func everyWatcherReceivesEachMatchingEventOnceAndInOrder(seed: UInt64) throws
+  {
     try Self.storm(seed: seed, rounds: 4, watches: 160, operations: 500)
   }
 

@@ -47,7 +47,7 @@ import Testing
 
   /// Many range watches that match one large event do not all get a copy at once. Each receives it when it has
   /// capacity.
-  @Test func aLargeEventReachesAllWatchersEvenIfItsCopiesExceedTheMemoryLimit() throws {
+  @Test(.tags(.long)) func aLargeEventReachesAllWatchersEvenIfItsCopiesExceedTheMemoryLimit() throws {
     let (running, directory) = try start { $0.watch.collectedBytes = 4 << 20 }
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let stream = running.sink.streams.open()
@@ -439,7 +439,7 @@ import Testing
 
   /// The first watcher arrives while a commit is in flight. It must receive that event, although no later write
   /// follows.
-  @Test func aWatchCreatedOnAServerWithNoWatchersReceivesTheEventOfAWriteAlreadyInFlight() throws {
+  @Test(.tags(.long)) func aWatchCreatedOnAServerWithNoWatchersReceivesTheEventOfAWriteAlreadyInFlight() throws {
     let (running, directory) = try start()
     defer { withExtendedLifetime(directory) { running.node.stop() } }
     let box = running.sink.streams

@@ -3,6 +3,7 @@
 import Foundation
 import NeedletailBackend
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import NeedletailSnapshot
@@ -318,7 +319,9 @@ struct BackupTests {
   }
 
   /// The copy may have another page size.
-  @Test(arguments: seeds(2)) func defragmentingKeepsTheContentsAndFillsPagesToOver80Percent(seed: UInt64) throws {
+  @Test(.tags(.long), arguments: seeds(2)) func defragmentingKeepsTheContentsAndFillsPagesToOver80Percent(seed: UInt64)
+    throws
+  {
     let directory = try TemporaryDirectory()
     var random = SeededGenerator(seed)
     let database = try openDatabase(directory.file("db"))

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 SUPPORT = Path(__file__).resolve().with_name("py_lmdb")
 DOWNLOADS = SUPPORT.parents[2] / ".build-python/downloads"
 

@@ -1,13 +1,14 @@
 // The protocol between a writer and reader processes keeps its invariants in every interleaving of the model, and
 // each of its rules is needed.
 
+import TestSupport
 import Testing
 
 extension SharingModel.Scenario: CustomTestStringConvertible {
   var testDescription: String { name }
 }
 
-struct SharingModelTests {
+@Suite(.tags(.long)) struct SharingModelTests {
   typealias Model = SharingModel
 
   @Test(arguments: Model.Scenario.all, Model.Ordering.allCases)
