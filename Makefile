@@ -1,17 +1,20 @@
 # One command per purpose; `make` alone lists the common ones, and `make help-all` every one with a ## comment.
 SWIFT    ?= swift
 SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
+# `swift build -c release`, with flags and a CPU priority for each module.
+BUILD_RELEASE = .ci/swift-build
 # Tests/Released/makers stays as it was.
 SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
             Fuzz/Sources
 PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
-STATIC    = --scratch-path .build-static -c release --static-swift-stdlib
-# The tests have a build directory of their own, because these flags change every object. .ci/swiftc selects the modules to optimise.
-# An optimised build omits `assert` unless -assert-config says otherwise.
-BUILD_TESTS = SWIFT_EXEC=$(CURDIR)/.build-toolchain/bin/swiftc $(SWIFT_BUILD) --build-tests -c release \
+STATIC    = --scratch-path .build-static --static-swift-stdlib
+# The tests have a build directory of their own, because these flags change every object. .ci/swift-frontend selects the modules to
+# optimise. An optimised build omits `assert` unless -assert-config says otherwise. TEST_CLOCK lets tests advance the clock. The last
+# two flags save a second type check for each module's interface, and an index of the system's modules.
+BUILD_TESTS = $(BUILD_RELEASE) --build-tests \
               -debug-info-format none -Xswiftc -gline-tables-only -Xswiftc -enable-testing -Xswiftc -assert-config -Xswiftc Debug \
-              -Xswiftc -DTEST_CLOCK
+              -Xswiftc -DTEST_CLOCK -Xswiftc -no-emit-module-separately-wmo -Xswiftc -index-ignore-system-modules
 TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
@@ -85,20 +88,18 @@ deps-kubernetes: ## Install kube-apiserver and kubeadm with micromamba, unless K
 	@.ci/kubernetes $(KUBERNETES)
 
 build: deps ## Build needletail and needletailctl in release mode, into .build/release
-	$(SWIFT_BUILD) -c release --product needletail
-	$(SWIFT_BUILD) -c release --product needletailctl
+	$(BUILD_RELEASE) --target Shipped
 
 static: deps ## Build needletail, needletailctl and needletail-bench with the Swift runtime linked in
-	$(SWIFT_BUILD) $(STATIC) --product needletail
-	$(SWIFT_BUILD) $(STATIC) --product needletailctl
-	$(SWIFT_BUILD) $(STATIC) --product needletail-bench
+	$(BUILD_RELEASE) $(STATIC) --target Shipped
+	$(BUILD_RELEASE) $(STATIC) --product needletail-bench
 
 install: ## Install the binaries of `make static`, a systemd unit, man pages and completions (PREFIX=/usr/local)
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
 
 lib: ## Build the C library, its header and its pkg-config file in .build-lib
 	@.ci/requirements swift
-	$(SWIFT_BUILD) -c release --product NeedletailC
+	$(BUILD_RELEASE) --product NeedletailC
 	packaging/lib $(PRODUCTS) $(LIB)
 
 install-lib: ## Install the files of `make lib` (PREFIX=/usr/local)
@@ -162,14 +163,8 @@ test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, o
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.
-build-tests: deps .build-toolchain
+build-tests: deps
 	$(BUILD_TESTS) --scratch-path .build-test --traits default,Mutants
-
-# SwiftPM expects the toolchain's libraries beside the compiler, and would resolve a link to it.
-# Both are renewed each time, in case the toolchain has changed.
-.build-toolchain:
-	@install -Dp .ci/swiftc $@/bin/swiftc
-	@ln -sfn "$$($(SWIFT) -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/swift".*|\1|p')" $@/lib
 
 # The C library and the wheel, with assertions.
 build-test-lib: deps-basic build-tests
@@ -234,7 +229,7 @@ test-end-to-end: $(if $(SCRIPTS),$(if $(filter replica test_start safety test_mi
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_local_reads test_large_writes test_bench_records,$(SCRIPTS)),lib),lib)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
-	$(SWIFT_BUILD) -c release --product swift-client-bench
+	$(BUILD_RELEASE) --product swift-client-bench
 	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED) --scripts='$(SCRIPTS)'
 
@@ -251,7 +246,7 @@ test-speed: deps-test build lib ## Check the instructions, allocations and locks
 	perf/count-calls --server $(PRODUCTS)/needletail
 
 build-bench: build ## Build needletail-bench too
-	$(SWIFT_BUILD) -c release --product needletail-bench
+	$(BUILD_RELEASE) --product needletail-bench
 
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench

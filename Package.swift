@@ -193,6 +193,14 @@ let package = Package(
     // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
     module("NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
 
+    // `needletail db`, `wal` and `cluster`.
+    module(
+      "NeedletailSubcommands",
+      dependencies: [
+        "NeedletailBackend", "NeedletailDumps", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
+        "NeedletailWAL",
+      ]),
+
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
     .plugin(name: "EmbedCommit", capability: .buildTool(), path: "Plugins/EmbedCommit", exclude: ["generate"]),
     module("NeedletailCommit", plugins: ["EmbedCommit"]),
@@ -201,10 +209,10 @@ let package = Package(
     executable(
       "needletail",
       dependencies: [
-        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit", "NeedletailDumps",
+        "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit",
         "NeedletailFrontend", "NeedletailMessages", "NeedletailNames", "NeedletailMember", "NeedletailServer",
-        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
-        "NeedletailWAL", "NeedletailYAML", external("Logging", "swift-log"),
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailSubcommands", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailTransport", "NeedletailYAML", external("Logging", "swift-log"),
       ]),
     executable(
       "needletailctl",
@@ -212,6 +220,9 @@ let package = Package(
         "CArguments", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
         "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
       ]),
+
+    // What `make build` builds. SwiftPM accepts only one product or target at a time.
+    module("Shipped", in: "Sources/Programs", dependencies: ["needletail", "needletailctl"]),
 
     // The benchmarks. They load LMDB and RocksDB at run time, so the build needs neither.
     .target(name: "CLMDB", path: "Benchmarks/CLMDB"),

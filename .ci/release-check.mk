@@ -43,7 +43,7 @@ mutants: build-tests ## Run the tests and the simulator against each seeded bug 
 	.ci/mutants .build-test $(MUTANTS)
 
 # One build serves the address sanitizer and the fuzzers, which need its coverage counters.
-build-asan: deps .build-toolchain
+build-asan: deps
 	$(BUILD_TESTS) --scratch-path .build-asan --sanitize=address \
 	  -Xswiftc -sanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table
 
@@ -56,7 +56,7 @@ sanitize-address: deps-basic build-asan ## Run the Swift tests under the address
 	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 
-sanitize-thread: deps-basic .build-toolchain ## Run the concurrent Swift tests under the thread sanitizer
+sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread sanitizer
 	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread
 	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
 	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter '/readersBesideAWriter|/aBackupTakenDuringConcurrentWrites|/aScrubDuringConcurrentWrites'

@@ -1,5 +1,6 @@
 """A build stops at once on an unsuitable system, and an installation warns about binaries that need Swift."""
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -129,7 +130,7 @@ def test_the_build_uses_the_library_that_was_checked(system):
 
 
 def test_system_libraries_add_no_flags(system):
-    assert system.builds("build") == "build -c release --product needletail\n"
+    assert re.fullmatch(r"build -c release --target Shipped --jobs \d+\n", system.builds("build"))
 
 
 def test_the_header_of_liburing_overrules_its_stated_version(system):

@@ -163,8 +163,7 @@ def build() -> None:
         return
     if run("git", "status", "--porcelain", capture=True):
         raise FigureError("a build would have no exact commit: commit the results and the generated pages")
-    run("make", "deps-test", "build")
-    run(os.environ.get("SWIFT", "swift"), "build", "-c", "release", "--product", "needletail-bench")
+    run("make", "deps-test", "build-bench")
 
 
 def prepare(names: list[str], programs: Path | None, etcd: Path | None) -> Path:

@@ -1,7 +1,7 @@
 // Generates the text of mdb_dump, and mutates it.
 
 @testable import NeedletailDumps
-@testable import needletail
+@testable import NeedletailSubcommands
 
 /// One database of a dump.
 struct DumpSection: Equatable {

@@ -4,7 +4,7 @@
 @testable import NeedletailBackend
 @testable import NeedletailDumps
 @testable import NeedletailSimulator
-@testable import needletail
+@testable import NeedletailSubcommands
 
 private let unnamed = Array(DumpFormat.unnamedTree.utf8)
 

@@ -5,7 +5,7 @@
 import Glibc
 
 @testable import NeedletailBackend
-@testable import needletail
+@testable import NeedletailSubcommands
 
 func fuzzSharedMemory(_ bytes: UnsafeRawBufferPointer) {
   var input = Input(bytes)

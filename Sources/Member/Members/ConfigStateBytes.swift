@@ -5,9 +5,8 @@ extension ConfigState {
   /// Big-endian 64-bit numbers: the lengths of the four lists, then their member IDs, then the `autoLeave` flag.
   package var bytes: [UInt8] {
     let lists = [voters, votersOutgoing, learners, learnersNext]
-    return (lists.map { UInt64($0.count) } + lists.flatMap { $0 } + [autoLeave ? 1 : 0]).flatMap { number in
-      (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * UInt64($0))) }
-    }
+    let numbers: [UInt64] = lists.map { UInt64($0.count) } + lists.joined() + [autoLeave ? 1 : 0]
+    return numbers.flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
   }
 
   /// Nil if the bytes are malformed.

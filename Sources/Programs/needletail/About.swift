@@ -1,2 +1,2 @@
-// The server executable: flags, the configuration file, signals, and offline commands for a server's files. The
-// server's logic is in the Server module and its dependencies.
+// The server executable: flags, the configuration file and signals. The server's logic is in the Server module and its
+// dependencies. The shipping build does not optimize this module, so no loop over requests or data belongs here.

@@ -4,6 +4,7 @@ import CNeedletail
 import Glibc
 import Logging
 import NeedletailCommit
+import NeedletailSubcommands
 import NeedletailThreads
 
 func variables() -> [String: String] {

@@ -1,10 +1,10 @@
 // `needletail cluster`: runs a test cluster in one terminal. Each member is a child process, and its log lines are
 // prefixed with its name. A member that exits is restarted after a delay, so that the user can watch the others
 // continue without it.
-import CNeedletail
 import Glibc
+import NeedletailThreads
 
-struct LocalCluster {
+package struct LocalCluster {
   private struct Member {
     let name: String
     let words: [String]
@@ -16,7 +16,7 @@ struct LocalCluster {
     var startDue_ms: UInt64 = 0
   }
 
-  static let command = DatabaseCommand(
+  package static let command = DatabaseCommand(
     name: "cluster", usage: "[--members N] [--dir DIR] [--port PORT] [-- FLAG …]",
     summary: "Starts a test cluster on this machine.",
     details: """
@@ -28,7 +28,7 @@ struct LocalCluster {
     func number(_ flag: Flag, _ range: ClosedRange<Int>) throws(DatabaseCommand.Failure) -> Int {
       let text = line[flag] ?? flag.standard
       guard let value = Int(text), range.contains(value) else {
-        throw .usage("\(flag) takes a number from \(range.lowerBound) to \(range.upperBound), not '\(text)'")
+        throw .usage("--\(flag.name) takes a number from \(range.lowerBound) to \(range.upperBound), not '\(text)'")
       }
       return value
     }
@@ -144,7 +144,7 @@ struct LocalCluster {
 
   /// Reaps the members that have exited, and restarts those that are due.
   private mutating func collect(_ isEnding: Bool) {
-    let now_ms = nt_nanoseconds() / 1_000_000
+    let now_ms = monotonicNanoseconds() / 1_000_000
     for place in members.indices {
       let member = members[place]
       var status: Int32 = 0
@@ -162,9 +162,9 @@ struct LocalCluster {
 }
 
 extension Flag {
-  fileprivate static let members = Flag("members", .integer, "3", "number of members, 1 to 9")
-  fileprivate static let dir = Flag("dir", .text, "./cluster.needletail", "parent of the members' data directories")
+  fileprivate static let members = Flag("members", standard: "3", "number of members, 1 to 9")
+  fileprivate static let dir = Flag("dir", standard: "./cluster.needletail", "parent of the members' data directories")
   fileprivate static let port = Flag(
-    "port", .integer, "2379",
+    "port", standard: "2379",
     "first client port; each further member adds 10, and a peer port is the client port + 1")
 }

@@ -5,7 +5,7 @@ import NeedletailBackend
 import NeedletailSnapshot
 
 /// A subcommand: its name, help, flags and implementation.
-struct DatabaseCommand: Sendable {
+package struct DatabaseCommand: Sendable {
   enum Failure: Error {
     /// The command line is wrong: exit status 2.
     case usage(String)
@@ -13,20 +13,20 @@ struct DatabaseCommand: Sendable {
     case failed(String)
   }
 
-  let name: String
+  package let name: String
   let usage: String
   let summary: String
   let details: String
   var flags: [Flag] = []
   let run: @Sendable (Line) throws(Failure) -> Void
 
-  struct Group: Sendable {
-    let word: String
+  package struct Group: Sendable {
+    package let word: String
     let title: String
     let notes: String
     let commands: [DatabaseCommand]
 
-    static let all = [database, log]
+    package static let all = [database, log]
 
     static let database = Group(
       word: "db", title: "Inspect, copy, restore, import and export database files.",
@@ -46,7 +46,7 @@ struct DatabaseCommand: Sendable {
       commands: [logCheck, logRepair])
 
     /// Runs the subcommand in `arguments`, which exclude the group's name. Returns the exit status.
-    func run(_ arguments: [String]) -> Int32 { DatabaseCommand.run(arguments, self) }
+    package func run(_ arguments: [String]) -> Int32 { DatabaseCommand.run(arguments, self) }
   }
 
   private static func run(_ arguments: [String], _ group: Group) -> Int32 {
@@ -62,7 +62,7 @@ struct DatabaseCommand: Sendable {
   }
 
   /// `program` is the command line before this command's name, for help and error messages.
-  func run(_ arguments: [String], behind program: String) -> Int32 {
+  package func run(_ arguments: [String], behind program: String) -> Int32 {
     do throws(Failure) {
       let line = try Line(arguments, self)
       if line.wantsHelp {
@@ -203,7 +203,7 @@ extension DatabaseCommand {
   }
 }
 
-func printError(_ message: String) {
+package func printError(_ message: String) {
   var line = message + "\n"
   line.withUTF8 { _ = write(STDERR_FILENO, $0.baseAddress, $0.count) }
 }

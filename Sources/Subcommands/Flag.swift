@@ -1,0 +1,13 @@
+/// A subcommand's flag.
+struct Flag: Sendable {
+  let name: String
+  /// It takes no value.
+  let isSwitch: Bool
+  /// The default value, as shown in the help.
+  let standard: String
+  let help: String
+
+  init(_ name: String, isSwitch: Bool = false, standard: String = "", _ help: String) {
+    (self.name, self.isSwitch, self.standard, self.help) = (name, isSwitch, standard, help)
+  }
+}
