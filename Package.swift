@@ -15,13 +15,9 @@ func module(
 }
 
 /// A binary in `directory`. Its own directory has its name.
-func executable(
-  _ name: String, in directory: String = "Sources/Programs", dependencies: [Target.Dependency],
-  resources: [Resource]? = nil, extraSettings: [SwiftSetting] = []
-) -> Target {
-  .executableTarget(
-    name: name, dependencies: dependencies, path: "\(directory)/\(name)", resources: resources,
-    swiftSettings: settings + extraSettings)
+func executable(_ name: String, in directory: String = "Sources/Programs", dependencies: [Target.Dependency]) -> Target
+{
+  .executableTarget(name: name, dependencies: dependencies, path: "\(directory)/\(name)", swiftSettings: settings)
 }
 
 /// The test target `<subject>Tests`, in `Tests/<subject>`.
@@ -227,20 +223,30 @@ let package = Package(
     // The benchmarks. They load LMDB and RocksDB at run time, so the build needs neither.
     .target(name: "CLMDB", path: "Benchmarks/CLMDB"),
     .target(name: "CRocksDB", path: "Benchmarks/CRocksDB"),
-    executable(
-      "needletail-bench", in: "Benchmarks",
+    .target(
+      name: "BenchDrivers",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
         "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
         "NeedletailSnapshot", "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
-        "NeedletailYAML", external("ArgumentParser", "swift-argument-parser"),
         external("Histogram", "hdrhistogram-swift"),
       ],
+      path: "Benchmarks/BenchDrivers",
+      // The engines' transaction types are noncopyable and non-escapable.
+      swiftSettings: settings + [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
+    .target(
+      name: "BenchReports",
+      dependencies: ["BenchDrivers", "CZlib", external("ArgumentParser", "swift-argument-parser")],
+      path: "Benchmarks/BenchReports",
       // Embedded, so that a copy of the binary needs no other files.
       resources: [.embedInCode("Page/Resources/page.css"), .embedInCode("Page/Resources/page.js")],
-      // The engines' transaction types are noncopyable and non-escapable.
-      extraSettings: [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
-
+      swiftSettings: settings),
+    executable(
+      "needletail-bench", in: "Benchmarks",
+      dependencies: [
+        "BenchDrivers", "BenchReports", "NeedletailCommit", "NeedletailYAML",
+        external("ArgumentParser", "swift-argument-parser"),
+      ]),
     executable("swift-client-bench", in: "Benchmarks", dependencies: ["NeedletailClient"]),
 
     // One directory of tests per module, and their shared helpers.
@@ -283,7 +289,7 @@ let package = Package(
         "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
-    tests("Bench", dependencies: ["needletail-bench", "NeedletailThreads"]),
+    tests("Bench", dependencies: ["BenchDrivers", "BenchReports", "needletail-bench", "NeedletailThreads"]),
     tests(
       "needletail",
       dependencies: [

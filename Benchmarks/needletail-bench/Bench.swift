@@ -1,5 +1,5 @@
-// needletail-bench: the benchmark suites.
 import ArgumentParser
+import BenchReports
 import NeedletailCommit
 
 @main

@@ -2,7 +2,8 @@
 import Foundation
 import Testing
 
-@testable import needletail_bench
+@testable import BenchDrivers
+@testable import BenchReports
 
 /// A run with five repetitions of each variant. A variant is JSON members, which override the defaults.
 private func run(_ variants: String..., header: String = "", finished: Bool = true) throws -> String {
@@ -95,7 +96,7 @@ struct SummaryTests {
 }
 
 struct GateTests {
-  private func compare(_ old: String, _ new: String) throws -> needletail_bench.Comparison {
+  private func compare(_ old: String, _ new: String) throws -> BenchReports.Comparison {
     let sides = try [old, new].map { try withFile($0) { try ResultFile(path: $0, filters: [], operation: nil) } }
     return try .init(old: sides[0], new: sides[1], rules: .init(figures: [.rate], threshold: 0.05, alpha: 0.05))
   }

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import needletail_bench
+@testable import BenchDrivers
 
 @Suite struct BinaryTests {
   private static let full = "Swift version 6.3.1 (swift-6.3.1-RELEASE)"

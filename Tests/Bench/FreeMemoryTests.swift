@@ -3,7 +3,7 @@ import Glibc
 import NeedletailThreads
 import Testing
 
-@testable import needletail_bench
+@testable import BenchDrivers
 
 private let mebibyte = 1 << 20
 

@@ -1,7 +1,7 @@
 // What the benchmark reads from /proc and /sys, for machines other than this one.
 import Testing
 
-@testable import needletail_bench
+@testable import BenchDrivers
 
 struct MachineTests {
   private func pinning(cpus: Int, threads: Int, core: (Int) -> Int?) -> String? {

@@ -2,7 +2,7 @@
 import Foundation
 import Testing
 
-@testable import needletail_bench
+@testable import BenchDrivers
 
 func withFile<Outcome>(_ text: String, _ body: (_ path: String) throws -> Outcome) throws -> Outcome {
   let file = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString)
@@ -62,7 +62,8 @@ struct GeneratedRecordTests {
   )
     throws
   {
-    let dataset = Dataset(count: 20_000, shape: shape)
+    var dataset = Dataset(shape: shape)
+    dataset.count = 20_000
     if let table = try dataset.makeTable() { return #expect(table.entries.count == 20_000) }
     let layout = KeyLayout(dataset)
     let key = UnsafeMutableRawPointer.allocate(byteCount: layout.length, alignment: 8)

@@ -1,6 +1,8 @@
 // The loop over repetitions, with fake measurements and a fake clock.
 import Testing
 
+@testable import BenchDrivers
+@testable import BenchReports
 @testable import needletail_bench
 
 /// Each attempt takes one second, and reports its number as its rate.

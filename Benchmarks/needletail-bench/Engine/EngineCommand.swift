@@ -1,5 +1,6 @@
 // `needletail-bench engine`.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct EngineCommand: ParsableCommand {

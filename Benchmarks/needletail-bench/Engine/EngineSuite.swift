@@ -1,5 +1,6 @@
 // The steps that measure engines on the current records. A checksum that differs between engines or repetitions is an
 // error, because they did different work.
+import BenchDrivers
 import Foundation
 
 final class EngineSuite {
@@ -120,7 +121,7 @@ final class EngineSuite {
     return attempt
   }
 
-  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> [Measurement] {
+  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> [BenchDrivers.Measurement] {
     // The same seed for every engine and repetition.
     let (seed, setup) = (stableHash(read.test.name), store.setup)
     guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf) {} }
@@ -153,7 +154,8 @@ final class EngineSuite {
   }
 
   /// `body` returns the measurement of each thread. All measurements of the same `work` must have one checksum.
-  private func observe(_ store: Store, work: String, unit: String, _ body: () throws -> [Measurement]) throws
+  private func observe(_ store: Store, work: String, unit: String, _ body: () throws -> [BenchDrivers.Measurement])
+    throws
     -> Trial.Attempt
   {
     // Reader processes belong to the measurement, so their CPU time does not count as a disturbance.

@@ -1,5 +1,6 @@
 // `needletail-bench mvcc`: ranges, history, compaction and restarts through the server.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct MVCCCommand: ParsableCommand {

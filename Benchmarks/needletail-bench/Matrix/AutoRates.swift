@@ -1,4 +1,5 @@
 // Chooses the rates of an open loop if the user names none: 1-2-5 steps around the servers' closed-loop throughput.
+import BenchDrivers
 
 struct AutoRates {
   /// The closed-loop requests per second of each configuration, by label.

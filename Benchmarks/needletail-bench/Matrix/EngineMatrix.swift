@@ -1,4 +1,5 @@
 // Plans and runs a matrix of engines.
+import BenchDrivers
 import Foundation
 
 struct EngineMatrix: Suite {

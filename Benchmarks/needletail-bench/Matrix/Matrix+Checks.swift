@@ -1,4 +1,6 @@
 // Combinations of settings that cannot be measured. They are rejected before anything starts.
+import BenchDrivers
+import BenchReports
 
 extension Matrix {
   private static let intervalsMax = 10_000.0

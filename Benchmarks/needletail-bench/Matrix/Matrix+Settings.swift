@@ -1,4 +1,5 @@
 // The settings that a matrix file and the flags have in common. Each function overrides only what is given.
+import BenchDrivers
 import Foundation
 
 extension Matrix {

@@ -1,4 +1,6 @@
 // A benchmark matrix: configurations × datasets × workloads × loads, the repetitions, and the main result to report.
+import BenchDrivers
+import BenchReports
 import Foundation
 
 struct Matrix {

@@ -1,5 +1,6 @@
 // `needletail-bench matrix`.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct MatrixCommand: ParsableCommand {

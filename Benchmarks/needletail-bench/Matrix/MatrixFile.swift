@@ -1,4 +1,6 @@
 // Parses a matrix from YAML.
+import BenchDrivers
+import BenchReports
 import Foundation
 import NeedletailYAML
 

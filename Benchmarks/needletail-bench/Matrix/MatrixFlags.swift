@@ -1,5 +1,7 @@
 // The settings of a matrix as flags, which `server` and `matrix` share. A comma-separated list is an axis.
 import ArgumentParser
+import BenchDrivers
+import BenchReports
 
 struct MatrixFlags: ParsableArguments {
   static var shapeHelp: ArgumentHelp {

@@ -1,4 +1,5 @@
 // The planned measurements of a matrix, and the check against its time budget.
+import BenchDrivers
 import Foundation
 
 struct MatrixPlan {

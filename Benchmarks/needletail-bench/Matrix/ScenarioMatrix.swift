@@ -1,4 +1,5 @@
 // Plans and runs a matrix of the watch and mvcc tests, which have their own clients.
+import BenchDrivers
 import Foundation
 
 struct ScenarioMatrix: Suite {
@@ -95,5 +96,16 @@ extension Matrix {
   func runScenarios(_ options: RunOptions) throws {
     try MatrixRun(options: options).run(
       ScenarioMatrix(matrix: self, serversUnderTest: options.programs.serversUnderTest(servers)))
+  }
+}
+
+extension Matrix.Load {
+  var fanouts: [Fanout] {
+    let shapes = connections.flatMap { connections in (depth ?? [4]).map { (connections, $0) } }
+    return layouts.flatMap { layout in
+      watchers.flatMap { count in
+        shapes.map { Fanout(layout: layout, watchers: count, connections: min($0, count), window: $1) }
+      }
+    }
   }
 }

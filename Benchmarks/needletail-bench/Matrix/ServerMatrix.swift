@@ -1,4 +1,6 @@
 // Plans and runs a matrix of servers. Datasets are measured one after another, each on newly started servers.
+import BenchDrivers
+import BenchReports
 import Foundation
 
 struct ServerMatrix: Suite {

@@ -1,4 +1,5 @@
 // Named values from a YAML mapping or from flags. The same code reads both, and no value is ignored silently.
+import BenchDrivers
 import Foundation
 import NeedletailYAML
 

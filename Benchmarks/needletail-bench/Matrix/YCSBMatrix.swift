@@ -1,4 +1,5 @@
 // A matrix of YCSB workloads that run for a fixed number of operations, so that all systems read the same records.
+import BenchDrivers
 import Foundation
 
 struct YCSBMatrix: Suite {

@@ -1,5 +1,7 @@
 // Writes results to standard output or a file, and progress to standard error.
 import ArgumentParser
+import BenchDrivers
+import BenchReports
 import Foundation
 import Glibc
 
@@ -145,34 +147,4 @@ final class Output {
     }
     return true
   }
-}
-
-/// The path of a file that is derived from a result file. It never equals `results`.
-func beside(_ results: String, _ ending: String) -> String {
-  let name = (results as NSString).deletingPathExtension + ending
-  return name == results ? results + ending : name
-}
-
-/// Fixed-width text for the tables on standard error.
-func padded(_ text: String, _ width: Int) -> String {
-  let missing = abs(width) - text.count
-  if missing <= 0 { return text }
-  let blanks = String(repeating: " ", count: missing)
-  return width < 0 ? text + blanks : blanks + text
-}
-
-/// Formats 1234567 as `1.23 M`.
-func readable(_ value: Double) -> String {
-  switch abs(value) {
-  case 1e6...: return JSONLine.figure((value / 1e4).rounded() / 100) + " M"
-  case 1e3...: return JSONLine.figure((value / 1e2).rounded() / 10) + " k"
-  default: return JSONLine.figure((value * 10).rounded() / 10)
-  }
-}
-
-func median(_ values: [Double]) -> Double {
-  if values.isEmpty { return .nan }
-  let sorted = values.sorted()
-  let middle = sorted.count / 2
-  return sorted.count % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
 }

@@ -1,4 +1,6 @@
 // The results of an interrupted run, for resuming it.
+import BenchDrivers
+import BenchReports
 import Foundation
 
 struct InterruptedRun {

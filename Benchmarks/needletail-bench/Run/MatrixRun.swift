@@ -1,5 +1,7 @@
 // Runs any suite: its result file, resuming, its datasets, and the final summary.
 import ArgumentParser
+import BenchDrivers
+import BenchReports
 import Foundation
 
 /// The binaries and files of a run.
@@ -37,9 +39,6 @@ extension RunOptions {
     throw BenchError("the results would replace the data file \(out): choose another --out")
   }
 }
-
-/// Ignores errors: a target's cleanup must continue when the terminal is gone.
-func printToStderr(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
 
 struct MatrixRun {
   var options: RunOptions

@@ -1,4 +1,5 @@
 // Estimates the remaining time of a run. The planned durations are scaled by how long the finished parts took.
+import BenchDrivers
 import Foundation
 
 final class RunEstimate {

@@ -1,29 +1,7 @@
 // The loop over repetitions, which all suites share. Within a repetition, the configurations take turns load by load, so
 // that a disturbance affects all of them.
-
-/// One configuration under one load.
-struct Trial {
-  /// One measurement.
-  struct Attempt {
-    /// The measured fields of the result. Nil if the measurement is discarded.
-    var fields: JSONLine?
-    /// For the progress line.
-    var text = ""
-    /// The share of the machine that other work took. Nil if that is too little to matter.
-    var disturbance: Double?
-  }
-
-  let label: String
-  /// The fields of the result that say what is measured.
-  let fields: JSONLine
-  /// The estimated duration.
-  let seconds: Double
-  /// False if a second attempt would do other work than the first, as after inserts.
-  var isRepeatable = true
-  /// Whether it can still run. A target's write limit may prevent that.
-  var isPossible: () -> Bool = { true }
-  let attempt: (_ repetition: Int) throws -> Attempt
-}
+import BenchDrivers
+import BenchReports
 
 /// One load, with a trial for each configuration that supports it.
 struct Step {

@@ -1,4 +1,6 @@
 // What the suite of a running matrix uses: directories, CPUs, the output and the runner.
+import BenchDrivers
+import BenchReports
 import Foundation
 
 /// One kind of matrix. It prepares its systems for a dataset, and passes their steps to `Session.run`.
@@ -154,5 +156,12 @@ extension JSONLine {
   /// A checksum adds up bytes of the records. For the user's records it is hashed and shortened, to reveal none.
   mutating func add(checksum: UInt64) {
     add("checksum", hex: Record.dataset.source == .generated ? checksum : mix64(checksum) >> 40)
+  }
+}
+
+extension ServerCluster {
+  convenience init(_ one: ServerUnderTest, _ number: Int, _ session: Session) throws {
+    let folder = try session.directory(in: one.setup.directory) + "/servers/\(number)"
+    try self.init(one, folder: folder, processors: session.pinning?.servers)
   }
 }

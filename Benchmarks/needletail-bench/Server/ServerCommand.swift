@@ -1,5 +1,6 @@
 // `needletail-bench server`: a matrix of servers, constructed from flags.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct ServerCommand: ParsableCommand {

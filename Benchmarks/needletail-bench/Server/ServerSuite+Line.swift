@@ -1,4 +1,6 @@
 // The result line of one measurement of a server. docs/reference/matrix.md describes its fields.
+import BenchDrivers
+import BenchReports
 import Histogram
 
 extension JSONLine {
@@ -119,25 +121,16 @@ extension ServerSuite {
   }
 }
 
-extension LoadResult {
-  /// Nil without an `interval`. A closed loop sends nothing during a stall, so its last intervals may be empty.
-  func series(_ load: ServerLoad, resources: [ResourceMonitor.Sample] = []) -> [JSONLine]? {
-    guard let interval = load.interval else { return nil }
-    return (0..<max(intervals.count, load.intervalCount)).map { index in
-      let part = index < intervals.count ? intervals[index] : Interval()
-      let latencies = part.latencies
-      var line = JSONLine()
-      line.add("start_s", figure: Double(index) * interval)
-      line.add("requests", Int(latencies.totalCount))
-      line.add("errors", part.errors)
-      let values = [latencies.valueAtPercentile(50), latencies.valueAtPercentile(99), latencies.max]
-      for (name, value) in zip(["p50_ns", "p99_ns", "max_ns"], values) {
-        line.add(name, figure: latencies.totalCount == 0 ? .nan : Double(value))
-      }
-      guard index < resources.count else { return line }
-      line.add("rss_bytes", resources[index].resident_bytes)
-      line.add("disk_bytes_written", figure: resources[index].disk_bytes.map(Double.init) ?? .nan)
-      return line
+extension ServerDriver.ServerMeasurement {
+  /// Whether pauses of the machine could explain one of these percentiles.
+  func isPaused(_ load: ServerLoad, at figures: [Metric]) -> Bool {
+    let exposure = PauseExposure(
+      lengths: (pauses ?? []).map { Double($0.length) }, duration: Double(result.nanoseconds),
+      requests: Double(result.requests),
+      inFlight: load.rate == nil ? Double(load.shape.connections * load.shape.depth) : nil)
+    return figures.compactMap(\.slower).contains { slower in
+      let value = Double(result.latencies.valueAtPercentile(100 - 100 * slower))
+      return PauseExposure.explain([exposure], value, slower: slower)
     }
   }
 }

@@ -1,4 +1,6 @@
 // Runs one capacity search. Each step is written as an ordinary result, and a final result has the capacity.
+import BenchDrivers
+import BenchReports
 
 extension ServerSuite {
   func search(_ load: ServerLoad, _ limit: LatencyLimit, _ server: any MeasuredServer, _ repetition: Int)

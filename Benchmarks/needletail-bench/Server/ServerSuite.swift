@@ -1,4 +1,6 @@
 // The steps that measure servers on the current records.
+import BenchDrivers
+import BenchReports
 import Foundation
 import Histogram
 
@@ -112,5 +114,20 @@ final class ServerSuite {
     return Trial.Attempt(
       fields: fields(measurement, load, server), text: parts.joined(separator: "   "),
       disturbance: isDisturbed ? measurement.disturbance : nil)
+  }
+}
+
+extension ServerSuite {
+  /// The estimated duration of all measurements, in seconds.
+  static func seconds(_ loads: [ServerLoad], _ setups: [Setup<ServerName>], records: UInt64) -> Double {
+    let starts = setups.reduce(0) { $0 + loading(records, $1.base) }
+    return loads.reduce(starts) { sum, load in
+      sum + load.expected * Double(load.repetitions * setups.count { !load.without.contains($0.label) })
+    }
+  }
+
+  /// The estimated seconds to start a server and load all records.
+  static func loading(_ records: UInt64, _ server: ServerName) -> Double {
+    0.5 + Double(records) / (server == .etcd || server == .etcd2 ? 12_000 : 80_000)
   }
 }

@@ -1,5 +1,6 @@
 // `needletail-bench watch`: the latency and server CPU time of delivering events to many watchers.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct WatchCommand: ParsableCommand {

@@ -1,5 +1,6 @@
 // `needletail-bench ycsb`.
 import ArgumentParser
+import BenchDrivers
 import Foundation
 
 struct YCSBCommand: ParsableCommand {

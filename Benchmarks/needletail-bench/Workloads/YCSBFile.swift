@@ -1,4 +1,5 @@
 // A YCSB workload file: the properties of its CoreWorkload, in Java's properties format.
+import BenchDrivers
 import Foundation
 
 struct YCSBFile {

@@ -1,4 +1,5 @@
 // The steps that run YCSB's workloads on engines and servers, which all have the same records.
+import BenchDrivers
 import Histogram
 
 final class YCSBSuite {

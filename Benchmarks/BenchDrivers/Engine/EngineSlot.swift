@@ -1,0 +1,251 @@
+// An engine's store and its directory, behind a protocol that hides the engine's type.
+import Foundation
+
+package enum EngineName: String, CaseIterable, Codable {
+  case backend, lmdb
+  case lmdbWriteMap = "lmdb-writemap"
+  case rocksdb
+  case hash
+  case c
+
+  /// The default engines: the persistent ones, without the C API, which duplicates `backend`.
+  package static var usual: [EngineName] { allCases.filter { $0 != .hash && $0 != .c } }
+}
+
+extension Setup<EngineName> {
+  /// The store for the current records. Each dataset has its own directory, so that a kept store is not reused for another.
+  package func makeSlot(directory: String, keepsStores: Bool) -> any EngineSlot {
+    func slot<Store: Engine>(_: Store.Type) -> any EngineSlot {
+      Slot<Store>(
+        folder: "\(directory)/\(label)/\(Self.storeName)", options: words, keepsStores: keepsStores && base != .hash)
+    }
+    return switch base {
+    case .backend: slot(BackendEngine.self)
+    case .c: slot(CEngine.self)
+    case .lmdb: slot(LMDBEngine.self)
+    case .lmdbWriteMap: slot(LMDBWriteMapEngine.self)
+    case .rocksdb: slot(RocksDBEngine.self)
+    case .hash: slot(HashEngine.self)
+    }
+  }
+
+  private static var storeName: String {
+    let (dataset, plain) = (Record.dataset, Dataset(shape: Record.dataset.shape))
+    if dataset.source != .generated, let table = Record.table { return "file-\(table.hash)" }
+    // The name includes the key and value sizes only if they differ from the shape's defaults, so that stores kept by
+    // earlier releases are found.
+    let isResized = dataset.keySize != nil || dataset.valueSizes != plain.valueSizes
+    let mix = dataset.valueSizes.isConstant ? "" : "-\(stableHash(dataset.valueSizes.name))"
+    return "\(dataset.shape)-\(dataset.count)" + (isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)\(mix)" : "")
+  }
+}
+
+/// An engine's directory and loaded store. The engine's type is erased here; the timed loops behind it are generic.
+package protocol EngineSlot: AnyObject {
+  var configuration: String { get }
+  var handicap: String? { get }
+  var isReadOnly: Bool { get }
+  /// The test `load` opens a kept store if there is one.
+  func write(_ test: WriteTest) throws -> Measurement
+  /// Each thread calls `whenWarm` between its warm-up and its measurement.
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
+    -> [Measurement]
+  /// Opens the loaded store with additional options. An open store is closed and synced first.
+  func reopen(adding extra: [String]) throws
+  /// Reopens the store with its files evicted from the page cache.
+  func evict() throws
+  /// Reads an evicted store back into memory.
+  func restore() throws
+  /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
+  func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
+  var fileBytes: Int { get }
+  /// The bytes of the store that this process maps with huge pages.
+  var hugePageBytes: Int { get }
+  var isOpen: Bool { get }
+  func close()
+}
+
+final class Slot<Store: Engine>: EngineSlot {
+  private let n = Record.count
+  private let folder: String
+  private let options: [String]
+  /// Reuse a store that an earlier run loaded.
+  private let keepsStores: Bool
+  private var store: Store?
+  private var isEvicted = false
+  /// No test has read the store since it was loaded.
+  private var isUnread = false
+
+  init(folder: String, options: [String], keepsStores: Bool) {
+    self.folder = folder
+    self.options = options
+    self.keepsStores = keepsStores
+  }
+
+  var configuration: String { ([Store.configuration] + options + [handicap].compactMap { $0 }).joined(separator: "; ") }
+  var handicap: String? { Store.handicap }
+  var isReadOnly: Bool { Store.isReadOnly }
+
+  var isOpen: Bool { store != nil }
+  var hugePageBytes: Int {
+    Footprint(withHugePagesOf: getpid(), below: URL(fileURLWithPath: folder).resolvingSymlinksInPath().path).hugePages
+  }
+
+  private func fresh(_ name: String) throws -> Store {
+    let path = folder + "/" + name
+    try? FileManager.default.removeItem(atPath: path)
+    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
+    return try Store(directory: path, count: n, options: options)
+  }
+
+  private func opened() throws -> Store {
+    guard let store else { throw BenchError("no store was loaded") }
+    return store
+  }
+
+  /// The files of the write tests are a few times the size of their data. The factor is lower for large ones.
+  private func warmMemory() {
+    let data = Int(n) * Record.length
+    WarmMemory.touch(bytes: max(min(256 << 20, Int(n) << 14), min(4 * data, 1 << 30), 2 * data))
+  }
+
+  func write(_ test: WriteTest) throws -> Measurement {
+    switch test.store {
+    case .new: try load(test)
+    case .temporary: try writeTemporary(test)
+    case .loaded: try overwrite(test)
+    }
+  }
+
+  private func load(_ test: WriteTest) throws -> Measurement {
+    close()
+    isUnread = true
+    // The marker file is written after a complete load. It records the options, because some affect the store's layout.
+    let (loaded, layoutOptions) = (folder + "/loaded", options.joined(separator: " "))
+    if keepsStores, (try? String(contentsOfFile: loaded, encoding: .utf8)) == layoutOptions {
+      store = try Store(directory: folder + "/random", count: n, options: options)
+      return Measurement()
+    }
+    try? FileManager.default.removeItem(atPath: loaded)
+    let store = try fresh("random")
+    warmMemory()
+    self.store = store
+    let result = try test.run(store)
+    try store.settle()
+    if keepsStores, !FileManager.default.createFile(atPath: loaded, contents: Data(layoutOptions.utf8)) {
+      throw BenchError("cannot write \(loaded)")
+    }
+    return result
+  }
+
+  private func writeTemporary(_ test: WriteTest) throws -> Measurement {
+    let sorted = try fresh("sorted")
+    defer {
+      sorted.close()
+      try? FileManager.default.removeItem(atPath: folder + "/sorted")
+    }
+    warmMemory()
+    return try test.run(sorted)
+  }
+
+  private func overwrite(_ test: WriteTest) throws -> Measurement {
+    let store = try opened()
+    warmMemory()
+    let device = test.countsDeviceBytes ? Device(of: folder) : nil
+    let before = device?.writtenBytes
+    var result = try test.run(store)
+    if let before, let after = device?.writtenBytes { result.deviceBytes = after - before }
+    try store.settle()
+    return result
+  }
+
+  func reopen(adding extra: [String]) throws {
+    if isOpen {
+      close()
+      // Sync the files now, so that the kernel does not write their dirty pages during a later measurement.
+      syncFiles(below: folder)
+    }
+    store = try Store(directory: folder + "/random", count: n, options: options + extra)
+  }
+
+  func evict() throws {
+    close()
+    syncFiles(below: folder, evicts: true)
+    store = try Store(directory: folder + "/random", count: n, options: options)
+    isEvicted = true
+  }
+
+  func restore() throws {
+    if isEvicted { _ = try read(EngineRead(test: .full, threads: 1), seed: 0, zipf: nil) {} }
+    isEvicted = false
+  }
+
+  func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
+    -> [Measurement]
+  {
+    let store = try opened()
+    let (n, test, threads) = (n, read.test, read.threads)
+    if isUnread, !isEvicted, !read.reopens {
+      var reader = try store.makeReader()
+      try Self.getEveryKey(&reader, n: n)
+      isUnread = false
+    }
+    let line = StartBarrier(threads)
+    return try onThreads(threads) { thread in
+      var reader: Store.Reader
+      do { reader = try store.makeReader() } catch {
+        line.wait()
+        throw error
+      }
+      // The warm-up does a twentieth of the work with another seed, which fills the CPU's caches.
+      let rounds = max(2, test.rounds(n) / read.thin)
+      let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
+      let warming = Result {
+        if read.isCold { return }
+        if read.reopens { try Self.getEveryKey(&reader, n: n) }
+        _ = try reader.measure(test, warm)
+      }
+      line.wait()
+      try warming.get()
+      try whenWarm()
+      let plan = ReadPlan(n: n, rounds: rounds, seed: ReadPlan.seed(seed, ofReader: thread), zipf: zipf)
+      return try reader.measure(test, plan)
+    }
+  }
+
+  /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them and learn
+  /// its record hints.
+  private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
+    let key = try KeyBlock(capacity: 1)
+    defer { withExtendedLifetime(key) {} }
+    for id in 0..<n {
+      guard try reader.transaction({ try $0.get(key.key(id)) }) != nil else {
+        throw BenchError("record \(id) is missing: the store contains other records")
+      }
+    }
+  }
+
+  func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work) {
+    let store = try opened()
+    let writer = try BackgroundWriter(n: n, rate: rate) { try store.write($0, durable: false) }
+    let result = Result { try body() }
+    let work = try writer.stop()
+    return (try result.get(), work)
+  }
+
+  /// The disk space that is allocated to the store's files, without what RocksDB reserves beyond their ends.
+  var fileBytes: Int {
+    guard let walk = FileManager.default.enumerator(atPath: folder + "/random") else { return 0 }
+    var total = 0
+    for case let name as String in walk {
+      var status = stat()
+      if stat(folder + "/random/" + name, &status) == 0 { total += min(status.st_size, Int(status.st_blocks) * 512) }
+    }
+    return total
+  }
+
+  func close() {
+    store?.close()
+    store = nil
+  }
+}

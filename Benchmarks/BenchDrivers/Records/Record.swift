@@ -1,0 +1,127 @@
+// The records of the current dataset, for engines and servers alike. A record's ID is its position in key order.
+//
+// Keys come from a table or are computed, and so do values. By default, record `id` has the key "/registry/pods/%09d" of
+// 2·id, and its value has the 32 words mix64(id·32 + j).
+
+package typealias Bytes = UnsafeRawBufferPointer
+
+/// The unsafe globals are set only while no store is open and no other thread runs.
+package enum Record {
+  package nonisolated(unsafe) private(set) static var dataset = Dataset()
+  package nonisolated(unsafe) private(set) static var count = UInt64.max
+  /// The lengths of the longest key and value.
+  package nonisolated(unsafe) private(set) static var keyLengthMax = 24
+  package nonisolated(unsafe) private(set) static var valueLengthMax = 256
+  /// The mean lengths.
+  package nonisolated(unsafe) private(set) static var keyLength = 24
+  package nonisolated(unsafe) private(set) static var valueLength = 256
+  /// The end of the range of all keys.
+  nonisolated(unsafe) private(set) static var prefixEnd: [UInt8] = []
+  /// False for a running cluster's own data, which may change at any time.
+  package nonisolated(unsafe) private(set) static var isKnown = true
+  /// Nil if the keys are computed.
+  package nonisolated(unsafe) private(set) static var table: RecordTable?
+  /// Set for the floor server, which returns a constant value: see FloorCommand.swift.
+  nonisolated(unsafe) static var checksOnlyLength = false
+  /// The table's entries, for its keys and for its values. Reading them needs no reference counting.
+  nonisolated(unsafe) private static var keys: UnsafePointer<RecordTable.Entry>?
+  nonisolated(unsafe) private static var values: UnsafePointer<RecordTable.Entry>?
+  nonisolated(unsafe) private static var layout = KeyLayout(Dataset())
+  /// Nil if all generated values have one size.
+  nonisolated(unsafe) private static var sizes: ValueSizes?
+
+  package static var length: Int { keyLength + valueLength }
+
+  /// Reads or generates the dataset's table, if it has one. `existing` has a target's own keys.
+  package static func use(_ dataset: Dataset, existing: RecordTable? = nil) throws {
+    (table, keys, values) = (nil, nil, nil)
+    table = try existing ?? dataset.makeTable()
+    (self.dataset, layout, isKnown) = (dataset, KeyLayout(dataset), dataset.source != .existing)
+    let stored = dataset.source == .generated ? nil : table
+    (keys, values) = (table?.entries.baseAddress, stored?.entries.baseAddress)
+    sizes = dataset.valueSizes.isConstant ? nil : dataset.valueSizes
+    count = table.map { UInt64($0.entries.count) } ?? dataset.count
+    (keyLength, keyLengthMax) = table?.lengths { $0.key } ?? (layout.length, layout.length)
+    (valueLength, valueLengthMax) = stored?.lengths { $0.value } ?? (dataset.valueSizes.mean, dataset.valueSizes.max)
+    // UTF-8 has no byte 0xFF, so this cannot overflow. A range end of "\0" means no upper bound.
+    prefixEnd = dataset.keyPrefix.utf8.dropLast() + [dataset.keyPrefix.utf8.last.map { $0 + 1 } ?? 0]
+  }
+
+  @inline(__always) package static func keyLength(of id: UInt64) -> Int { keys?[Int(id)].key.count ?? keyLength }
+
+  @inline(__always) package static func valueLength(of id: UInt64) -> Int {
+    values?[Int(id)].value.count ?? sizes?.size(of: id) ?? valueLength
+  }
+
+  package static func length(of id: UInt64) -> Int { keyLength(of: id) + valueLength(of: id) }
+
+  /// Returns the key's length.
+  @inline(__always) @discardableResult
+  static func writeKey(id: UInt64, to destination: UnsafeMutableRawPointer) -> Int {
+    keys?[Int(id)].key.copy(to: destination) ?? layout.write(number: 2 * id, to: destination)
+  }
+
+  /// Writes a key that is not stored, and follows record `id` closely. Returns its length, at most `keyLengthMax` + 1.
+  static func writeMissingKey(after id: UInt64, to destination: UnsafeMutableRawPointer) -> Int {
+    guard let keys else { return layout.write(number: 2 * id + 1, to: destination) }
+    var next = Int(id)
+    while true {
+      let length = keys[next].key.copy(to: destination) + 1
+      destination.storeBytes(of: 0, toByteOffset: length - 1, as: UInt8.self)
+      next += 1
+      // Only the next record can have this key.
+      if next == count || keys[next].key.compare(Bytes(start: destination, count: length)) != 0 { return length }
+    }
+  }
+
+  /// Returns the value's length.
+  static func writeValue(id: UInt64, to destination: UnsafeMutableRawPointer) -> Int {
+    if let values { return values[Int(id)].value.copy(to: destination) }
+    let length = valueLength(of: id)
+    for j in 0..<length / 8 {
+      destination.storeBytes(of: word(j, of: id).littleEndian, toByteOffset: j * 8, as: UInt64.self)
+    }
+    for offset in length / 8 * 8..<length { destination.storeBytes(of: 0, toByteOffset: offset, as: UInt8.self) }
+    return length
+  }
+
+  @inline(__always)
+  private static func word(_ index: Int, of id: UInt64) -> UInt64 {
+    mix64(id &* UInt64(valueLengthMax / 8) &+ UInt64(index))
+  }
+
+  /// Throws unless a value from a server has the record's length and its first and last word.
+  @inline(__always)
+  package static func check(_ value: Bytes, id: UInt64) throws {
+    // A workload's insert may still be in flight.
+    guard id < count || !value.isEmpty else { return }
+    guard value.count == valueLength(of: id) else {
+      throw BenchError("record \(id): a value of \(value.count) bytes instead of \(valueLength(of: id))")
+    }
+    guard value.count >= 8, !checksOnlyLength else { return }
+    func isRight(_ index: Int) -> Bool {
+      let stored = values?[Int(id)].value.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self)
+      return value.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self) == stored
+        ?? word(index, of: id).littleEndian
+    }
+    guard isRight(0), isRight(value.count / 8 - 1) else {
+      throw BenchError("record \(id): the value differs from the one that was written")
+    }
+  }
+
+  /// A value's contribution to the checksum. It reads both ends, which detects an incomplete value. It skips the
+  /// middle, because reading that is the application's cost, not the engine's.
+  @inline(__always)
+  static func digest(_ value: UnsafeRawPointer, _ length: Int) -> UInt64 {
+    guard length >= 8 else { return UInt64(truncatingIfNeeded: length) }
+    let first = value.loadUnaligned(as: UInt64.self)
+    let last = value.loadUnaligned(fromByteOffset: length &- 8, as: UInt64.self)
+    return first &+ (last &* 31) &+ UInt64(truncatingIfNeeded: length)
+  }
+
+  /// A scanned key's contribution to the checksum. It uses the last bytes, which differ between records.
+  @inline(__always)
+  static func digest(key: UnsafeRawPointer, _ length: Int) -> UInt64 {
+    length >= 8 ? key.loadUnaligned(fromByteOffset: length &- 8, as: UInt64.self) &* 7 : 0
+  }
+}

@@ -1,0 +1,126 @@
+// Records in memory, in the order of their keys. A record takes its own bytes and 16 more, or 24 while sorting.
+import Glibc
+
+package final class RecordTable {
+  package struct Entry {
+    fileprivate var start: UnsafeMutableRawPointer
+    fileprivate var keyLength: Int32
+    /// Negative for a deletion.
+    fileprivate let valueLength: Int32
+
+    @inline(__always) package var key: Bytes { Bytes(start: start, count: Int(keyLength)) }
+    @inline(__always) package var value: Bytes { Bytes(start: start + Int(keyLength), count: Int(valueLength)) }
+  }
+
+  private static let chunkBytes = 4 << 20
+
+  /// Empty until `finish`.
+  package private(set) var entries = UnsafeBufferPointer<Entry>(start: nil, count: 0)
+  /// The records that `finish` has dropped because of their long keys.
+  package private(set) var skipped = 0
+  /// Identifies the records, whatever the format and the order of their source.
+  package private(set) lazy var hash = entries.reduce(0) { $1.value.hash(seed: $1.key.hash(seed: $0)) } >> 16
+  /// Precedes the keys that are added.
+  package var prefix: [UInt8]
+  /// The first `count` entries are in use. An `Array` would double, and abort if it could not.
+  @exclusivity(unchecked) private var index = UnsafeMutableBufferPointer<Entry>(start: nil, count: 0)
+  @exclusivity(unchecked) private var count = 0
+  private var chunks: [UnsafeMutableRawPointer] = []
+  /// The free part of the current chunk.
+  private var unused = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+
+  package init(prefix: String = "") { self.prefix = Array(prefix.utf8) }
+
+  package convenience init(keys: [[UInt8]]) throws {
+    self.init()
+    for key in keys { try add(key) }
+    try finish()
+  }
+
+  deinit {
+    free(index.baseAddress)
+    for chunk in chunks { free(chunk) }
+  }
+
+  package func add(_ key: [UInt8], _ value: [UInt8] = []) throws {
+    try key.withUnsafeBytes { key in try value.withUnsafeBytes { try add(key, $0) } }
+  }
+
+  /// The last record of a key wins. A nil value deletes the key. Both must be shorter than 2 GiB.
+  package func add(_ key: Bytes, _ value: Bytes?) throws {
+    if count == index.count { try growIndex() }
+    let keyLength = prefix.count + key.count
+    let start = try allocate(keyLength + (value?.count ?? 0))
+    key.copy(to: start + prefix.withUnsafeBytes { $0.copy(to: start) })
+    index[count] = Entry(
+      start: start, keyLength: Int32(keyLength), valueLength: Int32(value?.copy(to: start + keyLength) ?? -1))
+    count += 1
+  }
+
+  /// Constant steps suffice, because `realloc` remaps a large block instead of copying it.
+  private func growIndex() throws {
+    try FreeMemory.require(Self.chunkBytes, for: "their index")
+    let bytes = index.count * MemoryLayout<Entry>.stride + Self.chunkBytes
+    guard let memory = realloc(index.baseAddress, bytes) else {
+      throw BenchError.noMemory("cannot allocate \(readable(bytes: bytes)) for their index")
+    }
+    index = UnsafeMutableRawBufferPointer(start: memory, count: bytes).bindMemory(to: Entry.self)
+  }
+
+  private func allocate(_ length: Int) throws -> UnsafeMutableRawPointer {
+    if length >= unused.count {
+      // A large record gets a chunk of its own, so that little of the current one is wasted.
+      if length >= FreeMemory.checkedBytes { return try addChunk(length) }
+      unused = UnsafeMutableRawBufferPointer(start: try addChunk(Self.chunkBytes), count: Self.chunkBytes)
+    }
+    defer { unused = UnsafeMutableRawBufferPointer(rebasing: unused[length...]) }
+    return unused.baseAddress.unsafelyUnwrapped
+  }
+
+  private func addChunk(_ bytes: Int) throws -> UnsafeMutableRawPointer {
+    let chunk = try FreeMemory.allocate(bytes, for: "the next of them")
+    chunks.append(chunk)
+    return chunk
+  }
+
+  /// Removes these bytes from every key that has been added.
+  func removeFromKeys(_ range: Range<Int>) {
+    for i in 0..<count {
+      (index[i].start + range.count).copyMemory(from: index[i].start, byteCount: range.lowerBound)
+      index[i].start += range.count
+      index[i].keyLength -= Int32(range.count)
+    }
+  }
+
+  package func finish(keyLengthMax: Int = .max) throws {
+    // The sort is stable, so a key's last record stays its last. For that it allocates a buffer for half of the entries.
+    try FreeMemory.require(count / 2 * MemoryLayout<Entry>.stride, for: "sorting them")
+    var added = UnsafeMutableBufferPointer(rebasing: index[..<count])
+    added.sort { $0.key.compare($1.key) < 0 }
+    count = 0
+    for (i, entry) in added.enumerated() where entry.valueLength >= 0 {
+      if i + 1 < added.count, entry.key.compare(added[i + 1].key) == 0 { continue }
+      if entry.key.count > keyLengthMax {
+        skipped += 1
+      } else {
+        index[count] = entry
+        count += 1
+      }
+    }
+    entries = UnsafeBufferPointer(rebasing: index[..<count])
+  }
+
+  func lengths(of part: (Entry) -> Bytes) -> (mean: Int, max: Int) {
+    (entries.reduce(0) { $0 + part($1).count } / entries.count, entries.reduce(0) { max($0, part($1).count) })
+  }
+}
+
+/// A binary search for the first index at which `isReached` becomes true. `count` if there is none.
+@inline(__always) package func firstIndex(below count: Int, isReached: (Int) -> Bool) -> Int {
+  var (low, high) = (0, count)
+  while low < high {
+    let middle = (low &+ high) / 2
+    if isReached(middle) { high = middle } else { low = middle &+ 1 }
+  }
+  return low
+}

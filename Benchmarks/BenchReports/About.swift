@@ -1,0 +1,1 @@
+// What needletail-bench makes of result files: statistics, comparisons, tables and pages.

@@ -1,0 +1,167 @@
+// The parameters of a measurement other than the configuration. Only results with equal loads are comparable.
+import BenchDrivers
+import Foundation
+
+package struct Load: Hashable, Comparable {
+  private static let fields = [
+    "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
+    "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
+    "event_list", "commit_rate", "restart", "beside_list", "within", "value_sizes", "inputs", "host", "background",
+    "operation",
+  ]
+
+  private var values: [String]
+
+  /// `host` names the machine if the files come from several machines.
+  package init(_ line: [String: Any], host: String = "") {
+    // Ignore `n` for watch results: it follows from the other fields, and old lines do not state it.
+    let ignored = line.text("suite") == "watch" ? "n" : ""
+    values = Self.fields.map { $0 == "host" ? host : $0 == ignored ? "" : line.text($0) }
+  }
+
+  /// Empty if the suite has no such field.
+  package subscript(_ field: String) -> String { Self.fields.firstIndex(of: field).map { values[$0] } ?? "" }
+
+  /// Describes the input files, if they differ from those of an otherwise equal load.
+  var inputs: String {
+    get { self["inputs"] }
+    set { if let index = Self.fields.firstIndex(of: "inputs") { values[index] = newValue } }
+  }
+
+  func number(_ field: String) -> Double? { Double(self[field]) }
+
+  /// The offered rate of an open loop, in requests/s.
+  package var target: Double? { number("target_per_s") }
+
+  /// Whether this is a whole capacity search rather than one of its steps.
+  package var isSearch: Bool { !self["within"].isEmpty && target == nil }
+  var isSearchStep: Bool { !self["within"].isEmpty && target != nil }
+  package var latencyLimit: LatencyLimit? { LatencyLimit(self["within"]) }
+
+  package var background: [BackgroundLoad] { BackgroundLoad.all(in: self["beside_list"]) }
+  /// Whether this is a background load rather than the measured load or one of its operations.
+  var isBackground: Bool { !self["background"].isEmpty }
+  /// The measurement that this operation belongs to.
+  var whole: Load { without(["background", "operation"]) }
+
+  /// `read` or `background put`. Empty for a whole measurement.
+  var operationName: String {
+    let limit = Int(self["background"]).map { ", limit " + grouped("\($0)") } ?? ""
+    return ((isBackground ? "background " : "") + self["operation"] + limit).sanitized
+  }
+
+  /// Ascending order; numbers sort before text.
+  package static func < (a: Load, b: Load) -> Bool {
+    for (field, (x, y)) in zip(fields, zip(a.values, b.values)) where x != y {
+      if x.isEmpty || y.isEmpty, ["target_per_s", "background", "operation"].contains(field) { return x.isEmpty }
+      if field == "beside_list", case let (m, n) = (a.background.map(\.rate), b.background.map(\.rate)), m != n {
+        return m.lexicographicallyPrecedes(n)
+      }
+      switch (Double(x), Double(y)) {
+      case (let m?, let n?) where m != n: return m < n
+      case (_?, nil): return true
+      case (nil, _?): return false
+      default: return x < y
+      }
+    }
+    return false
+  }
+
+  /// The load without its target rate. Loads of one kind form a curve.
+  package var kind: Load { without(["target_per_s"]) }
+
+  /// The load without its concurrency and target rate.
+  package var test: Load { without(["threads", "connections", "depth", "watchers", "window", "target_per_s"]) }
+
+  package func without(_ fields: Set<String>) -> Load {
+    var load = self
+    for (i, field) in Self.fields.enumerated() where fields.contains(field) { load.values[i] = "" }
+    return load
+  }
+
+  /// The suite, loop and test.
+  package var what: String { self["suite"] + " " + self["loop"] + " " + self["test"] }
+
+  fileprivate var family: String { self["suite"] + " " + self["loop"] }
+
+  fileprivate func differing(from other: Load) -> [String] {
+    Self.fields.indices.filter { values[$0] != other.values[$0] }.map { Self.fields[$0] }
+  }
+
+  /// A title such as `40,000 reads/s`, followed by the fields that `isNamed` selects.
+  fileprivate func name(varyingInShape: Set<String>, _ isNamed: (String) -> Bool) -> String {
+    func part(_ field: String, always: Bool = false, _ text: (String) -> String) -> String? {
+      self[field].isEmpty || !(always || isNamed(field)) ? nil : text(self[field])
+    }
+    // A named shape implies its usual sizes.
+    let implied = isNamed("shape") ? impliedSizes(shape: self["shape"]) : [:]
+    let hasTable = RecordShape(rawValue: self["shape"]).map { !Dataset(shape: $0).hasComputedKeys } ?? false
+    func size(_ field: String, _ things: String) -> String? {
+      Int(self[field]) == implied[field] || isNamed("shape") && hasTable && !varyingInShape.contains(field)
+        ? nil : part(field) { grouped($0) + "-byte " + things }
+    }
+    let depth = ["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])"
+    let parts: [String?] = [
+      title,
+      part("threads") { counted($0, self["test"].contains("+processes") ? "reader" : "thread") },
+      part("watchers", always: true) { counted($0, "watcher") },
+      part("connections", always: target == nil && !isSearch && self["watchers"].isEmpty || isNamed("depth")) {
+        counted($0, "connection") + depth
+      },
+      part("window") { "window \($0)" },
+      self["data"] == "file" ? nil : part("shape") { $0 },
+      part("n") { grouped($0) + " records" },
+      size("key_bytes", "keys"),
+      size("value_bytes", "values"),
+      part("value_sizes") { "sizes " + $0 },
+      part("inputs", always: true) { $0 },
+      part("limit") { "limit " + grouped($0) },
+      part("distribution") { $0 },
+      part("client_threads") { counted($0, "client thread") },
+      part("cache") { $0 + " cache" },
+      part("data") { $0 + " data" },
+      part("event_list") { $0 },
+      part("commit_rate", always: true) { grouped($0) + " commits/s" },
+      part("memory_limit") { readable(Double($0) ?? 0) + "B of memory" },
+      part("restart") { _ in "restarted" },
+      part("beside_list", always: true) { _ in "beside " + background.map(\.title).joined(separator: " and ") },
+      isSearchStep ? "search step" : latencyLimit?.title,
+      part("host") { "on " + $0 },
+    ]
+    return parts.compactMap { $0 }.joined(separator: ", ").sanitized
+      + (operationName.isEmpty ? "" : ": " + operationName)
+  }
+
+  private var title: String {
+    let plain = ["get": "reads", "put": "writes"][self["test"]].flatMap { self["suite"] == "server" ? $0 : nil }
+    let workload = String(self["test"].trimmingPrefix("ycsb-"))
+    let isYCSB = self["suite"] == "ycsb" || workload != self["test"]
+    let test = isYCSB ? "YCSB " + (workload.count == 1 ? workload.uppercased() : workload) : workload
+    guard let target else { return plain ?? test }
+    return grouped(JSONLine.figure(target)) + (plain.map { " \($0)/s" } ?? " \(test) requests/s")
+  }
+}
+
+/// Short names for loads. A field is omitted if all loads of the same suite and loop share its value.
+package struct LoadNames {
+  private var varying: [String: Set<String>] = [:]
+
+  init(_ loads: some Sequence<Load>) {
+    var first: [String: Load] = [:]
+    for load in loads {
+      for group in [load.family, load.what, load["shape"]] {
+        let other = first[group, default: load]
+        first[group] = other
+        varying[group, default: []].formUnion(load.differing(from: other))
+      }
+    }
+  }
+
+  /// The load's short name. Many tests imply a distribution, so the distribution is named only if it varies within a
+  /// test.
+  package subscript(_ load: Load) -> String {
+    load.name(varyingInShape: varying[load["shape"]] ?? []) {
+      varying[$0 == "distribution" ? load.what : load.family]?.contains($0) ?? false
+    }
+  }
+}

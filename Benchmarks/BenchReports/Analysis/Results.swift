@@ -1,0 +1,161 @@
+// Reads and merges result files of any version, and assigns each line to its run.
+import BenchDrivers
+import Foundation
+
+/// A run's header line, which applies to all its results.
+struct Run {
+  let fields: [String: Any]
+  let text: String
+
+  /// Identifies the machine: by a hash, or by its hardware in older files.
+  var host: String {
+    (fields["host"] as? String) ?? ["cpu", "cores", "memory_bytes"].map { fields.text($0) }.joined(separator: " ")
+  }
+
+  /// The version and SHA-256 of each configuration's binary. Older files have none.
+  var programs: [String: Any] { fields["programs"] as? [String: Any] ?? [:] }
+
+  func program(_ label: String) -> [String: Any] { programs[label] as? [String: Any] ?? [:] }
+
+  /// Identifies a configuration's binaries, including that of its replicas. Empty in older files.
+  func hashes(_ label: String) -> String { program(label).text("sha256") + program(label).text("replica_sha256") }
+}
+
+/// One repetition of one configuration under one load.
+package struct ResultLine {
+  /// The run's ID. A file can hold several runs, and a run can appear in several files.
+  package let run: String
+  package fileprivate(set) var fields: [String: Any]
+  /// The JSON text. Empty for a line that was derived for one operation.
+  package let text: String
+  package let pauses: PauseExposure?
+
+  /// Before schema 3, saturation meant that over 3 % of requests had no response.
+  package var isSaturated: Bool {
+    fields.flag("saturated") ?? ((fields.number("unanswered") ?? 0) > 0.03 * (fields.number("offered") ?? .infinity))
+  }
+
+  package var program: String { fields.text(fields["server"] == nil ? "engine" : "server") }
+
+  /// The configuration's name.
+  package var label: String { fields["label"] == nil ? program : fields.text("label") }
+
+  /// True for Needletail, false for a comparison system.
+  package var isNeedletailSystem: Bool {
+    program.lowercased().hasPrefix("needletail") || ["backend", "c"].contains(program)
+  }
+
+  var hasReplicas: Bool { fields.number("replicas") ?? 0 > 0 }
+
+  /// True for a server that the benchmark did not start.
+  package var isTarget: Bool {
+    fields["target"] is String || fields.text("config").hasPrefix("not started by this program")
+  }
+}
+
+extension ResultLine {
+  package init(_ fields: [String: Any], run: String = "", text: String = "") {
+    self.init(run: run, fields: withImpliedAxes(fields), text: text, pauses: PauseExposure(fields))
+  }
+
+  /// The axes of a server's configuration other than `reads`.
+  var axes: [String] {
+    guard fields["server"] != nil else { return [] }
+    let memory = fields.number("memory").map { readable($0) + "B of memory" }
+    let replicas = hasReplicas ? counted(fields.text("replicas"), "replica") : nil
+    let switches = ["tls", "auth"].filter { fields.flag($0) == true }
+    return [counted(fields.text("members"), "member"), "endpoint " + fields.text("endpoint")] + switches
+      + [replicas, memory, fields.text("socket") == "unix" ? "Unix socket" : nil].compactMap { $0 }
+  }
+}
+
+package struct Results {
+  private(set) var runs: [String: Run] = [:]
+  /// The IDs of the runs, in file order.
+  package private(set) var order: [String] = []
+  private(set) var lines: [ResultLine] = []
+  /// Warnings about ignored input.
+  private(set) var remarks: [String] = []
+  /// The last result of each run. A finished run can be resumed, so an earlier mark does not count.
+  private var ends: [String: (order: Double, isMarked: Bool)] = [:]
+  private var seen: Set<String> = []
+  /// Whether the results are restricted to one operation.
+  let isSelection: Bool
+
+  /// Without an `operation`, the lines are the results, each followed by its operations.
+  package init(paths: [String], operation: String? = nil) throws {
+    isSelection = operation != nil
+    for path in paths { try read(path) }
+    if lines.isEmpty {
+      throw BenchError("\(paths.joined(separator: ", ")): no measurements follow the header line")
+    }
+    guard let operation else { return }
+    let known = Set(lines.map(\.operation))
+    guard known.contains(operation) else {
+      throw BenchError(
+        "no result has the operation '\(operation)'; expected one of "
+          + known.sorted().joined(separator: ", ").sanitized
+      )
+    }
+    lines.removeAll { $0.operation != operation }
+  }
+
+  package init(text: String) throws {
+    isSelection = false
+    try parse(Data(text.utf8), "the results")
+  }
+
+  /// Whether a run has stopped before its last measurement. Files before 0.5.0 cannot show that.
+  var isUnfinished: Bool {
+    runs.contains { $0.value.fields.flag("marks_end") == true && ends[$0.key]?.isMarked != true }
+  }
+
+  /// The field's value in the first run header that has it.
+  package func first<Value>(_ field: String, as _: Value.Type) -> Value? {
+    order.lazy.compactMap { runs[$0]?.fields[field] as? Value }.first
+  }
+
+  private mutating func read(_ path: String) throws {
+    var isFolder: ObjCBool = false
+    guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder), !isFolder.boolValue,
+      let data = FileManager.default.contents(atPath: path)
+    else { throw BenchError("cannot read \(path)") }
+    try parse(data, path)
+  }
+
+  private mutating func parse(_ data: Data, _ path: String) throws {
+    let rows = String(decoding: data, as: UTF8.self).split(whereSeparator: \.isNewline).filter {
+      !$0.allSatisfy(\.isWhitespace)
+    }
+    if rows.isEmpty { throw BenchError("\(path) is empty: needletail-bench writes results with --out") }
+    var run = path
+    for (number, row) in rows.enumerated() {
+      if let fields = try? JSONSerialization.jsonObject(with: Data(row.utf8)) as? [String: Any],
+        fields["suite"] is String
+      {
+        add(fields, String(row), &run)
+      } else if number > 0, number == rows.count - 1, data.last != UInt8(ascii: "\n") {
+        remarks.append("\(path): the last line is truncated and was ignored; the run may have been interrupted")
+      } else {
+        throw BenchError("\(path), line \(number + 1): not a needletail-bench result")
+      }
+    }
+  }
+
+  /// `run` is the ID of the latest header. It applies to lines without a run ID.
+  private mutating func add(_ fields: [String: Any], _ text: String, _ run: inout String) {
+    if fields["test"] == nil {
+      run = (fields["run"] as? String) ?? text
+      if runs[run] == nil { order.append(run) }
+      runs[run] = Run(fields: fields, text: text)
+    } else {
+      let (id, order) = ((fields["run"] as? String) ?? run, fields.number("order") ?? 0)
+      if order >= ends[id]?.order ?? 0 { ends[id] = (order, fields.flag("finished") == true) }
+      var line = ResultLine(fields, run: id, text: text)
+      // Older files state the file system only in the header.
+      if fields["filesystem"] == nil, !line.isTarget { line.fields["filesystem"] = runs[id]?.fields["filesystem"] }
+      // A file that is given twice must not double the repetitions.
+      if seen.insert(line.run + text).inserted { lines += [line] + line.operationLines }
+    }
+  }
+}

@@ -1,0 +1,79 @@
+// The summary at the end of every run: the figures of each load and operation. Its ratios and verdicts are those of
+// `report`.
+import BenchDrivers
+
+extension Analysis {
+  /// `withRankings` adds the ranking that answers a matrix's question, and those that the table does not judge.
+  package func summary(withRankings: Bool) -> String {
+    let judged = resultsByLoad.filter { !$0.load.isSearchStep }.flatMap(judgedRankings)
+    let blocks = judged.map { load, ranking in load.participants.map { row($0, load.load, ranking) } }
+    var table = ResultTable(rows: blocks.flatMap { $0 })
+    table.hidden = configurations.count > 1 ? [] : ["ratio"]
+    var rows = table.aligned.map { "  " + $0 }[...]
+    var lines = judged.isEmpty ? [] : [heading + records, "", rows.removeFirst()]
+    for ((load, ranking), block) in zip(judged, blocks) {
+      lines += [title(load, ranking)] + block.map { _ in rows.removeFirst() }
+    }
+    if withRankings, first != nil {
+      return rankingsText(after: lines) { other in
+        !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
+      }
+    }
+    var seen: Set<String> = []
+    let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).filter {
+      seen.insert($0).inserted
+    }
+    return (lines + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
+  }
+
+  /// The rankings that decide a load. At a fixed rate the throughput is an input, so the latency decides.
+  private func judgedRankings(_ results: LoadResults) -> [(load: LoadResults, ranking: Ranking?)] {
+    let main = [.capacity, .rate, asked, .p50].lazy.compactMap { $0.flatMap { ranking(results.load, $0) } }.first
+    guard main != nil || results.participants.contains(where: { $0.latencies != nil }) else { return [] }
+    return [(results, main)] + (ranking(results.load, .size).map { [(results, $0)] } ?? [])
+  }
+
+  /// The number of records, if the names of the loads omit it.
+  private var records: String {
+    let counts = Set(resultsByLoad.map { $0.load["n"] })
+    return counts.count == 1 && counts != [""] ? ", " + counted(counts.joined(), "record") : ""
+  }
+
+  private func title(_ results: LoadResults, _ ranking: Ranking?) -> String {
+    let mix = results.load["operation"].isEmpty ? results.participants[0].lines[0].fields.text("mix") : ""
+    let name = names[results.load] + (mix.isEmpty ? "" : " (\(mix))")
+    guard let ranking, configurations.count > 1, let base = baseline(ranking) else { return name }
+    return "\(name); \(ranking.figure.menuName) relative to \(base.label)"
+  }
+
+  private func row(_ results: ConfigurationResults, _ load: Load, _ ranking: Ranking?) -> ResultTable.Row {
+    let isSize = ranking?.figure == .size
+    func value(_ metric: Metric) -> Double? {
+      guard isSize == (metric == .size) else { return nil }
+      // A percentile of too few requests is shown with their number.
+      return results.series(metric)?.value
+        ?? metric.slower.flatMap { results.latencies?.value(slower: $0, of: Array(results.lines.indices)) }
+    }
+    func cell(_ key: String, _ metric: Metric) -> ResultTable.Cell { .number(key, value(metric), metric.text) }
+    let compared = ranking.flatMap {
+      rows($0).first { $0.contains { $0.key == "configuration" && $0.shown == results.label } }
+    }
+    func shown(_ key: String) -> String { compared?.first { $0.key == key }?.shown ?? "" }
+    // The ratio is to the baseline, so the verdict must name the best configuration, to which it refers.
+    let verdict = shown("verdict").replacing(/^slower|^more/) { "\($0.0) than \(ranking?.places.first?.label ?? "")" }
+    // Differences of this time show the cost of each kind of read transaction.
+    let transaction =
+      load["test"].hasPrefix("getsame") ? value(.rate).map { (load.number("threads") ?? 1) * 1e9 / $0 } : nil
+    let few =
+      value(.p99) != nil && results.series(.p99) == nil
+      ? ["only " + counted(JSONLine.figure(results.samples), "sample")] : []
+    return [
+      .text("configuration", results.label), cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
+      cell("p99", .p99), cell("server CPU", .cpu),
+      .number("upstream CPU", results.lines[0].hasReplicas ? value(.upstreamCPU) : nil, Metric.cpu.text),
+      .number("ns per transaction", transaction) { JSONLine.figure($0.rounded()) }, cell("size", .size),
+      ResultTable.Cell(key: "ratio", shown: shown("ratio"), value: .number(nil)), .text("verdict", verdict),
+      .text("note", (results.caveats.filter { $0 != verdict } + few).joined(separator: ", ")),
+    ]
+  }
+}

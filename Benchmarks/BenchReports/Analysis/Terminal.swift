@@ -1,0 +1,172 @@
+// The text of `report`: tables for the main ranking and the upstream's CPU time, and one line for
+// each of the other rankings.
+import BenchDrivers
+import Foundation
+
+extension Analysis {
+  private static let linesMax = 20
+
+  /// Empty only if there are no rankings and no warnings, as for the restart tests.
+  var terminal: String { rankingsText(after: [heading]) { _ in true } }
+
+  /// `isListed` selects the rankings that get a line besides the main one.
+  func rankingsText(after start: [String], isListed: (Ranking) -> Bool) -> String {
+    guard let first else { return warnings.map { "! " + $0 }.joined(separator: "\n") }
+    var lines = start
+    let tables = requested.isEmpty ? [] : rankings.filter { $0.figure.isLatency || $0.load.isSearch }
+    for ranking in (tables.isEmpty ? [first] : tables) + upstreamRankings.prefix(Self.linesMax) {
+      lines += ["", sentence(ranking)] + table(ranking).aligned.map { "  " + $0 }
+    }
+    let others = rankings.filter {
+      tables.isEmpty && $0.isInSummary && isListed($0) && !($0.load == first.load && $0.figure == first.figure)
+    }
+    if !others.isEmpty { lines.append("") }
+    for ranking in others.prefix(Self.linesMax) { lines.append(sentence(ranking) + details(ranking)) }
+    if others.count > Self.linesMax { lines.append("and \(others.count - Self.linesMax) more") }
+    let warnings = warnings(first)
+    if !warnings.isEmpty { lines.append("") }
+    return (lines + warnings.map { "! " + $0 }).joined(separator: "\n")
+  }
+
+  /// The main ranking: a capacity search, or the one in the matrix's `ask`, or the highest rate that most
+  /// configurations sustain.
+  package var first: Ranking? {
+    if let capacity = rankings.first(where: \.load.isSearch) { return capacity }
+    let whole = rankings.filter { $0.load["operation"].isEmpty }
+    // Engines are loaded first, but their gets matter most.
+    let gets = whole.allSatisfy { $0.load["suite"] == "engine" } ? whole.filter { $0.load["test"] == "get" } : []
+    let candidates = [gets, whole].first { !$0.isEmpty } ?? rankings
+    let ask = results.first("ask", as: [String: Any].self)
+    let (requestedRankings, usual) = (
+      candidates.filter { $0.figure == asked }, highest(of: candidates) ?? candidates.first
+    )
+    let chosen =
+      requestedRankings.first { $0.load.target != nil && $0.load.target == ask?.number("rate") }
+      ?? requestedRankings.first { $0.load == usual?.load } ?? usual
+    return chosen.map(busiest).map { reads(of: $0) ?? $0 }
+  }
+
+  /// The upstream's CPU time under each load. Empty without replicas.
+  var upstreamRankings: [Ranking] { rankings.filter { $0.figure == .upstreamCPU && !$0.load.isSearchStep } }
+
+  /// The same ranking beside the heaviest background load that most configurations sustain.
+  private func busiest(_ ranking: Ranking) -> Ranking {
+    let load = ranking.load.without(["beside_list"])
+    return rankings.last {
+      $0.figure == ranking.figure && $0.load.without(["beside_list"]) == load && $0.places.count > $0.missing.count
+    } ?? ranking
+  }
+
+  /// The ranking of the reads or scans within a mixed load.
+  private func reads(of whole: Ranking) -> Ranking? {
+    let figure = whole.figure.isLatency ? whole.figure : percentiles[0]
+    return rankings.first {
+      $0.figure == figure && $0.load.whole == whole.load && ["read", "scan"].contains($0.load["operation"])
+    }
+  }
+
+  private func highest(of rankings: [Ranking]) -> Ranking? {
+    let open = rankings.filter {
+      $0.figure == percentiles[0] && $0.load.target != nil && $0.places.count > $0.missing.count
+    }
+    return open.max { ($0.load.target ?? 0) < ($1.load.target ?? 0) }
+  }
+
+  /// `read-path, 12 repetitions, 6e32267, AMD EPYC, 2 cores`
+  var heading: String {
+    let runs = results.order.compactMap { results.runs[$0] }
+    func all(_ property: (Run) -> String) -> [String] {
+      var seen: Set<String> = [""]
+      return runs.map(property).filter { seen.insert($0).inserted }
+    }
+    let titles = all { ($0.fields["matrix"] as? String) ?? $0.fields.text("suite") }
+    let commits = all { String($0.fields.text("commit").prefix(7)) }.filter { $0 != "unknown" }
+    let counts = measurements.flatMap { $0.participants.map(\.lines.count) }
+    let (least, most) = (counts.min() ?? 0, counts.max() ?? 0)
+    let repetitions = (least == most ? "" : "\(least) to ") + "\(most) repetition" + (most == 1 ? "" : "s")
+    return (titles + [repetitions] + commits + all(\.machine)).joined(separator: ", ").sanitized
+  }
+
+  /// `40,000 reads/s, median: needletail, 946 µs. Statistically significant.`
+  private func sentence(_ ranking: Ranking) -> String {
+    let value = ranking.places.first.map { ranking.figure.text($0.series.value) }
+    let summary = [ranking.places.count == 1 && !hasSeveralConfigurations ? nil : ranking.winner, value].compactMap {
+      $0
+    }
+    let significanceText = ranking.significanceText.isEmpty ? "" : " " + ranking.significanceText
+    return "\(names[ranking.load]), \(ranking.figure.name): \(summary.joined(separator: ", ")).\(significanceText)"
+  }
+
+  private var hasSeveralConfigurations: Bool { configurations.count > 1 }
+
+  /// Details of the best configuration: ` (median of repetitions 940 µs, max 12 ms, client-bound)`.
+  private func details(_ ranking: Ranking) -> String {
+    guard let best = ranking.places.first else { return "" }
+    let maximum = ranking.figure.isLatency ? best.participant.series(.maximum) : nil
+    let parts =
+      [
+        best.series.repetitionMedian.map { "median of repetitions " + ranking.figure.text($0) },
+        maximum.map { "max " + Metric.maximum.text($0.value) },
+      ].compactMap { $0 } + best.participant.caveats
+    return parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))"
+  }
+
+  private func table(_ ranking: Ranking) -> ResultTable {
+    var table = ResultTable(rows: rows(ranking))
+    table.hidden = ["load", "metric", "baseline", "repetitions"]
+    table.hidden.formUnion(hasSeveralConfigurations ? [] : ["ratio"])
+    let isMerged = ranking.places.allSatisfy(\.series.isMerged) && ranking.figure.isLatency
+    table.headings = [
+      "value": isMerged ? "all requests" : ranking.figure.name, "verdict": "vs best",
+      "max": ranking.figure.isLatency ? "max" : "max latency",
+      "ratio": "vs " + (baseline(ranking)?.label ?? "first"),
+    ]
+    return table
+  }
+
+  /// Ratios are to the first configuration that has a result.
+  func baseline(_ ranking: Ranking) -> Ranking.Entry? {
+    configurations.lazy.compactMap { label in ranking.places.first { $0.label == label } }.first
+  }
+
+  /// A row for each configuration, the best first.
+  func rows(_ ranking: Ranking) -> [ResultTable.Row] {
+    let (figure, base, places) = (ranking.figure, baseline(ranking), ranking.places + ranking.floors)
+    return (places.map(\.label) + ranking.missing.map(\.label)).map { label -> ResultTable.Row in
+      let (place, participant) = (places.first { $0.label == label }, participant(ranking.load, label))
+      var ratio: Double?
+      var interval: ClosedRange<Double>?
+      if let own = place?.series, let other = base?.series {
+        ratio = own.value / other.value
+        if own !== other, ranking.repetitions > 1 { interval = own.ratios(to: other, own.difference(from: other)) }
+      }
+      let verdict = place.map(ranking.word) ?? ranking.missing.first { $0.label == label }?.why
+      return [
+        .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
+        .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
+        .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
+        .number("max", figure == .size ? nil : place?.participant.series(.maximum)?.value, Metric.maximum.text),
+        .text("baseline", base?.label ?? ""), .number("ratio", ratio, times),
+      ] + ResultTable.Cell.interval(interval) + [
+        .text("verdict", verdict ?? ""), .text("reads", participant?.reads ?? ""),
+        .number("repetitions", participant.map { Double($0.lines.count) }, JSONLine.figure),
+        .number("errors", participant?.errors) { $0 > 0 ? grouped(JSONLine.figure($0)) : "" },
+        .text(
+          "note",
+          ((participant?.isClientBound == true ? ["client-bound"] : []) + (participant?.loadCaveats ?? [])).joined(
+            separator: ", ")),
+        .data("operation", participant?.lines.first?.operation.sanitized ?? ""),
+        .number("machine_pause_share", pauseShare(of: participant?.lines ?? [])) { _ in "" },
+      ]
+    }
+  }
+}
+
+extension Ranking {
+  /// Whether the summary has a line for this ranking. Percentiles beyond p99, total CPU time, memory and the steps of
+  /// a search are left to the page.
+  fileprivate var isInSummary: Bool {
+    let hasLatency = (load.target != nil || !load["operation"].isEmpty) && (figure == .p50 || figure == .p99)
+    return !load.isSearchStep && (hasLatency || figure.isRate || [.diskBytes, .replicaCPU, .size].contains(figure))
+  }
+}

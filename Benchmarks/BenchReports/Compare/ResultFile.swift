@@ -1,0 +1,91 @@
+// One result file as `compare` reads it: the results grouped by load and configuration.
+import BenchDrivers
+
+/// Identifies a measurement. Results are compared only if their cells are equal.
+struct Cell: Hashable {
+  var load: Load
+  /// The configuration's name.
+  var label: String
+  let axes: [String]
+  var reads: String
+  /// Needletail, its replicas or a target. The others are comparison systems, which reveal changes of the machine.
+  let isSubject: Bool
+}
+
+/// One `--filter KEY=VALUE`.
+struct ResultFilter {
+  let key: String
+  let value: String
+
+  func matches(_ fields: [String: Any]) -> Bool {
+    let flag = parseBoolean(value)
+    let amount = Double(value) ?? parseBytes(value).map { Double($0) }
+    return fields.text(key) == value || flag != nil && flag == fields.flag(key)
+      || amount != nil && amount == fields.number(key)
+  }
+}
+
+struct ResultFile {
+  /// The suffix that `--against` adds to the label of the older binary.
+  private static let before = " before"
+
+  private(set) var participants: [Cell: ConfigurationResults] = [:]
+  let isUnfinished: Bool
+  private(set) var hosts: Set<String> = []
+  /// The SHA-256 of the server binaries, by label.
+  private(set) var programs: [String: Set<String>] = [:]
+
+  /// A line must match one filter of each key.
+  init(path: String, filters: [ResultFilter], operation: String?) throws {
+    let results = try Results(paths: [path], operation: operation)
+    isUnfinished = results.isUnfinished
+    for run in results.runs.values {
+      hosts.insert(run.host)
+      for label in run.programs.keys { programs[label, default: []].insert(run.hashes(label)) }
+    }
+    let byKey = Dictionary(grouping: filters, by: \.key).values
+    let lines = results.lines.filter { line in
+      // A filter on the label selects both sides of `--against`.
+      let labels = [
+        line.label, line.label.hasSuffix(Self.before) ? String(line.label.dropLast(Self.before.count)) : line.label,
+      ]
+      return byKey.allSatisfy { some in
+        some.contains { $0.key == "label" ? labels.contains($0.value) : $0.matches(line.fields) }
+      }
+    }
+    if lines.isEmpty {
+      let text = filters.map { "--filter \($0.key)=\($0.value)" }.joined(separator: " ")
+      throw BenchError("no result of \(path) matches \(text); use a field and a value of its lines")
+    }
+    // Drop the steps of capacity searches. Each step's rate depends on earlier results, so they are not a random
+    // sample.
+    let cells = Dictionary(grouping: lines.filter { !Load($0.fields).isSearchStep }) {
+      Cell(
+        load: Load($0.fields), label: $0.label, axes: $0.axes, reads: $0.fields.text("reads"),
+        isSubject: $0.isNeedletailSystem || $0.hasReplicas || $0.isTarget)
+    }
+    participants = cells.mapValues { ConfigurationResults(label: $0[0].label, lines: $0) }
+  }
+
+  /// Splits an `--against` run into its old and new binaries. Their repetitions are paired.
+  func sides() throws -> (old: ResultFile, new: ResultFile) {
+    var (old, new) = (self, self)
+    (old.participants, new.participants) = ([:], [:])
+    for (cell, participant) in participants {
+      var now = cell
+      if cell.label.hasSuffix(Self.before) {
+        now.label.removeLast(Self.before.count)
+        old.participants[now] = participant
+      } else {
+        new.participants[now] = participant
+      }
+    }
+    // Comparison systems have no older version.
+    let labels = Set(old.participants.keys.map(\.label))
+    new.participants = new.participants.filter { labels.contains($0.key.label) }
+    if old.participants.isEmpty {
+      throw BenchError("the file has no baseline: measure with --against OLD-BINARY, or pass two files")
+    }
+    return (old, new)
+  }
+}

@@ -1,0 +1,106 @@
+// The top of the page: the best configuration for one load and metric, the significance of its lead, and warnings.
+import BenchDrivers
+
+struct RankingMarkup {
+  let analysis: Analysis
+  let looks: SeriesStyles
+
+  func text(_ ranking: Ranking) -> String {
+    let warnings = analysis.warnings(ranking)
+    let list = warnings.map { "<li>\($0.markup)</li>" }.joined()
+    let significanceText =
+      ranking.significanceText.isEmpty ? "" : "<span class=\"sure\">\(ranking.significanceText)</span> "
+    let isAlone = looks.order.count < 2
+    let value = (ranking.places + ranking.floors).first.map { ranking.figure.text($0.series.value) }
+    let headline = isAlone ? value ?? (ranking.load.isSearch ? "None" : "Saturated") : ranking.winner
+    return """
+      <div><p class="win\(headline.count > 40 ? " long" : "")">\(headline.markup)</p>
+      <p class="say">\(significanceText)\(ranking.text.markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
+      <div>\(table(ranking))</div>
+      """
+  }
+
+  private func table(_ ranking: Ranking) -> String {
+    let figure = ranking.figure
+    let places = ranking.places + ranking.floors
+    let ranges = places.map(\.series.range)
+    let axis = Axis(ranges.flatMap { [$0.lowerBound, $0.upperBound] })
+    let isRange = ranking.repetitions < 5
+    let head = """
+      <caption class="sr">\(analysis.names[ranking.load].markup), \(figure.name)</caption><thead><tr><th scope="col">Configuration</th>
+      <th class="strip" aria-hidden="true">\(axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
+      <th scope="col" class="n">vs best <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
+      """
+    let rows = places.enumerated().map { i, place in
+      let maximum = place.participant.series(.maximum).map {
+        "<small class=\"note\">max \(Metric.maximum.text($0.value))</small>"
+      }
+      let range = i == 0 || ranking.repetitions < 2 ? "" : " <small class=\"hs\">[\(span(place.ratios))]</small>"
+      return """
+        <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(place.participant.notesMarkup)</th>
+        <td class="strip">\(axis.strip(place.series.value, ranges[i], looks.mark(place.label)))</td>
+        <td class="n"><b>\(figure.text(place.series.value))</b>\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(times(place.ratio))\(range)</td>
+        <td class="n vd">\(ranking.word(place))</td></tr>
+        """
+    }
+    let missing = ranking.missing.map { entry in
+      """
+      <tr class="\(looks.classes(entry.label))"><th scope="row">\(looks.name(entry.label))\(analysis.participant(ranking.load, entry.label)?.notesMarkup ?? "")</th><td class="strip"></td>
+      <td class="n" colspan="3"><small>\(entry.why.markup)</small></td></tr>
+      """
+    }
+    return "<table class=\"rank\">\(head)<tbody>\((rows + missing).joined())</tbody></table>"
+  }
+}
+
+/// `1.5–17×`
+func span(_ range: ClosedRange<Double>) -> String { "\(times(range.lowerBound).dropLast())–\(times(range.upperBound))" }
+
+extension ConfigurationResults {
+  /// The notes below the configuration's name.
+  var notesMarkup: String {
+    let parts = (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + caveats.map { "<mark>\($0)</mark>" }
+    return parts.isEmpty ? "" : " <small class=\"note\">\(parts.joined(separator: ", "))</small>"
+  }
+}
+
+extension Series {
+  /// The notes below the value.
+  func medianMarkup(_ figure: Metric) -> String {
+    (repetitionMedian.map { " <small class=\"note\">median of reps \(figure.text($0))</small>" } ?? "")
+      + (isPaused ? " <small class=\"note\"><mark>machine paused</mark></small>" : "")
+  }
+}
+
+extension Metric {
+  /// The column heading.
+  var heading: String {
+    switch self {
+    case .rate: "Rate"
+    case .p50: "Median"
+    case .percentile: "p\(share)"
+    case .maximum: "Maximum"
+    case .cpu: "CPU/request"
+    case .upstreamCPU: "Upstream CPU"
+    case .replicaCPU: "Replica CPU"
+    case .capacity: "Capacity"
+    case .diskBytes: "Disk/write"
+    case .memory: "Peak memory"
+    case .size: "Size"
+    }
+  }
+
+  /// The name in the page's menus.
+  var menuName: String {
+    switch self {
+    case .rate: "throughput"
+    case .p50: "median latency"
+    case .percentile: "p\(share) latency"
+    case .maximum: "maximum latency"
+    case .cpu: "server CPU time"
+    case .upstreamCPU: "upstream CPU time"
+    case .replicaCPU: "replica CPU time"
+    case .capacity, .diskBytes, .memory, .size: name
+    }
+  }
+}

@@ -1,0 +1,66 @@
+// `needletail-bench report`.
+import ArgumentParser
+import BenchDrivers
+import Foundation
+
+package struct ReportCommand: ParsableCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "report", abstract: "Ranks the configurations in result files, as text or as an HTML report.",
+    discussion: """
+      Reads the results of any subcommand and version. Several files are combined: runs with the same binaries, \
+      settings, file system and input files add repetitions. Other runs are shown side by side.
+
+      A difference is marked 'sure' if it exceeds 5% and is statistically significant (p < 0.05) after correction \
+      for all comparisons in its table. It is marked 'likely' if it is significant only without that correction, or \
+      appears in every repetition. Use 10 repetitions; 3 detect only large differences.
+
+      Percentiles are computed over all requests of all repetitions. A percentile is omitted if fewer than ten \
+      requests were slower, or if the server was saturated. It gets no verdict if pauses of the machine could \
+      explain it.
+      """)
+
+  @Argument(help: "Result files, as written with --out.") var results: [String]
+
+  @Option(
+    help: ArgumentHelp("Write an HTML report with charts and all results to this file.", valueName: "file.html")
+  )
+  package var out: String?
+
+  @Option(help: ArgumentHelp("Write a bar chart of the main result and up to five rates.", valueName: "file.svg"))
+  var svg: String?
+
+  @Option(help: ArgumentHelp("Show these percentiles for every load, such as 50,99,99.99.", valueName: "list"))
+  var percentiles: String?
+
+  @Option(help: operationHelp) var operation: String?
+
+  package init() {}
+
+  @Option(help: "The format of standard output. All except text list every load and metric.") var format:
+    ResultTable.Format?
+
+  package func run() throws {
+    let figures = try percentiles.map {
+      try Metric.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
+    }
+    let analysis = Analysis(try Results(paths: results, operation: operation), percentiles: figures ?? [])
+    if let out { try write(Page(analysis).text, to: out, flag: "--out") }
+    if let svg { try write(BarChartSVG(analysis).text, to: svg, flag: "--svg") }
+    guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
+    if format == .text {
+      let text = analysis.terminal
+      print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
+    } else {
+      ResultTable(rows: analysis.rankings.flatMap(analysis.rows)).write(format, notes: analysis.warnings)
+    }
+  }
+
+  private func write(_ text: String, to out: String, flag: String) throws {
+    if results.contains(where: { URL(fileURLWithPath: $0).standardized == URL(fileURLWithPath: out).standardized }) {
+      throw ValidationError("\(flag) would overwrite a result file: use another name")
+    }
+    do { try Data(text.utf8).write(to: URL(fileURLWithPath: out), options: .atomic) } catch {
+      throw BenchError("cannot write \(out): \(error.localizedDescription)")
+    }
+  }
+}
