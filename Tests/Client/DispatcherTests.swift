@@ -191,15 +191,16 @@ private func put(_ key: String, _ value: String) -> PutRequest { PutRequest(key:
     #expect(throws: ClientError.deadlineExceeded("etcdserver: no leader")) { try alone.range(get("a")) }
   }
 
-  @Test func callsToASilentServerTimeOut() throws {
+  @Test(.testClock) func callsToASilentServerTimeOut() throws {
     let server = try FakeServer()
     defer { server.stop() }
-    server.onRequest { _ in .ignore }
-    let client = makeClient([server], timeout: .milliseconds(100))
-    let start = Instant.now
+    server.onRequest { _ in
+      TestClock.advance(ms: hour_ms)
+      return .ignore
+    }
+    let client = makeClient([server], timeout: .seconds(3_600))
     #expect(throws: ClientError.deadlineExceeded("")) { try client.range(get("a")) }
     #expect(throws: ClientError.deadlineExceeded("")) { try client.put(put("a", "v")) }
-    #expect(Instant.now - start < .seconds(10))
     // A late response to an expired call does not affect other calls.
     server.onRequest { _ in .serve }
     client.timeout = .seconds(20)

@@ -115,21 +115,21 @@ final class GRPCSocket {
   /// Reads and handles the next frame. Returns nil at the end of the connection.
   @discardableResult
   func step() throws -> HTTP2Frame? {
-    // A reset is an end too, but a timeout is not.
-    let first: [UInt8]
-    do { first = try socket.receive(atMost: 1) } catch let error as SocketError where error.code != EAGAIN {
-      return nil
-    }
-    guard !first.isEmpty else { return nil }
-    guard let rest = try? socket.receive(exactly: 8) else { return nil }
-    let head = first + rest
+    guard let head = try receiveUnlessEnded(9) else { return nil }
     let count = Int(head[0]) << 16 | Int(head[1]) << 8 | Int(head[2])
     let stream = head[5...].reduce(0) { $0 << 8 | UInt32($1) }
-    guard let payload = try? socket.receive(exactly: count) else { return nil }
+    guard let payload = try receiveUnlessEnded(count) else { return nil }
     let frame = HTTP2Frame(kind: head[3], flags: head[4], stream: stream, payload: payload)
     // A reply may fail because the server has closed the connection. The frames that it sent are still read.
     try? take(frame)
     return frame
+  }
+
+  /// A reset is an end too, but a timeout is not.
+  private func receiveUnlessEnded(_ count: Int) throws -> [UInt8]? {
+    do { return try socket.receive(exactly: count) } catch let error as SocketError where error.code != EAGAIN {
+      return nil
+    }
   }
 
   private func take(_ frame: HTTP2Frame) throws {

@@ -135,7 +135,7 @@ extension RunningServer {
   }
 
   private func awaitTurn() throws {
-    precondition(group.count == 1)
+    precondition(group.count == 1, "advanceClock needs a server with `reactors: 1`")
     // A turn that has already begun may send the first response, but not the second.
     let socket = try PlainSocket(port)
     for request in [preface, frame(.range, rangeBody("absent"), stream: 1)] {

@@ -206,16 +206,22 @@ struct ReactorTests {
     }
   }
 
-  @Test(arguments: kinds)
+  @Test(.testClock, arguments: kinds)
   func aClientThatNeverReadsIsDisconnected(_ kind: ReactorKind) throws {
     var limits = ReactorLimits.forTests
-    limits.stall_ms = 300
-    limits.linger_ms = 200
+    (limits.stall_ms, limits.linger_ms) = (hour_ms, hour_ms)
     let server = try EchoServer(kind, limits: limits)
     defer { server.stop() }
     let socket = try PlainSocket(server)
     for _ in 0..<40 { try socket.send(bigRequest(1 << 20)) }
-    #expect(eventually { server.counter(.abandoned) == 1 && server.connections() == 0 })
+    #expect(eventually { server.counter(.pauses) > 0 })
+    // The timer starts again while the kernel's buffers still take bytes.
+    let isDisconnected = eventually {
+      TestClock.advance(ms: hour_ms)
+      return server.counter(.abandoned) == 1 && server.connections() == 0
+    }
+    #expect(isDisconnected)
+    withExtendedLifetime(socket) {}
   }
 
   @Test(arguments: kinds)

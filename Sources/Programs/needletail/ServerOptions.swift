@@ -52,7 +52,7 @@ struct ServerOptions: Sendable {
   }
 
   #if DEBUG || TEST_CLOCK
-    /// A test that advances the clock must reach no timeout otherwise, and these have no flag.
+    /// These timeouts have no flag, and a test on a slow machine could reach them by accident.
     private mutating func lengthenTimeouts() {
       let (hour_ms, year_ms): (UInt64, UInt64) = (3_600_000, 365 * 24 * 3_600_000)
       (reactors.limits.greeting_ms, reactors.limits.stall_ms, http2.stall_ms) = (year_ms, year_ms, year_ms)

@@ -8,7 +8,7 @@ HOUR = 3_600
 
 
 class Clock:
-    """Real time plus an offset that the test advances. With it, the timeouts that have no flag are an hour or longer."""
+    """Real time plus an offset that the test advances. With it, stalled connections and large ranges time out after hours."""
 
     def __init__(self, folder: Path) -> None:
         path = folder / "clock"

@@ -33,10 +33,7 @@ import Testing
   }
 
   @Test func aLeaderLeaseReducesReadIndexRoundsAndExpiresWhenTheQuorumIsLost() throws {
-    let cluster = try RunningCluster {
-      $0.consensus.readsByLease = true
-      $0.consensus.election_ms = 1_000
-    }
+    let cluster = try RunningCluster { $0.consensus.readsByLease = true }
     let (leader, followers) = (cluster.leader(), cluster.followers())
     let (reader, writer) = (try cluster.client(leader), try cluster.client(followers[0]))
     let node = cluster.servers[leader].node
