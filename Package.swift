@@ -289,7 +289,8 @@ let package = Package(
         "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
-    tests("Bench", dependencies: ["BenchDrivers", "BenchReports", "needletail-bench", "NeedletailThreads"]),
+    tests(
+      "Bench", dependencies: ["BenchDrivers", "BenchReports", "needletail-bench", "NeedletailThreads", "TestSupport"]),
     tests(
       "needletail",
       dependencies: [

@@ -74,18 +74,18 @@ struct SummaryTests {
   @Test func fixedRateResultsAreRankedByMedianLatency() throws {
     let open = #""loop": "open", "target_per_s": 300"#
     let text = try analysis(run(open, open + #", "label": "b", "p50_ns": 113000000"#)).summary(withRankings: false)
-    #expect(text.contains("median latency relative to a") && text.contains("39×  slower than a, sure"))
+    #expect(text.contains("median latency relative to a") && text.contains("39×  slower, sure"))
   }
 
   @Test func theBenchmarkSummaryShowsThroughputRelativeToTheFirstServerListedInTheRunHeader() throws {
     let found = try analysis(run("", #""label": "b", "ops_per_s": 101"#, header: #""labels": ["b", "a"]"#))
     let text = found.summary(withRankings: false)
-    #expect(text.contains("throughput relative to b") && text.contains("3×  fastest"))
+    #expect(text.contains("throughput relative to b") && text.contains("3×  faster, sure"))
   }
 
   @Test func aServerWhoseReadsAllMissCannotWinTheRanking() throws {
     let found = try analysis(run("", #""label": "empty", "ops_per_s": 900, "misses": 2000"#))
-    #expect(found.first?.winner == "a" && found.summary(withRankings: false).contains("100 % misses"))
+    #expect(found.first?.places.map(\.label) == ["a"] && found.summary(withRankings: false).contains("100 % misses"))
   }
 
   @Test(arguments: [(#""test": "get""#, false), (#""test": "put""#, true), (#""cache": "cold""#, true)])
@@ -134,7 +134,7 @@ struct SignificanceTests {
   @Test func aPairedTTestDetectsADifferenceDespiteNoiseCommonToBothRuns() throws {
     let old = [100.0, 50, 200, 70, 140]
     let chances = try [true, false].map {
-      try #require(Difference(old: old, new: old.map { $0 * 1.1 }, isPaired: $0, ratio: 1.1, interval: 1...2)).p
+      try #require(Difference(old: old, new: old.map { $0 * 1.1 }, isPaired: $0, ratio: 1.1, interval: { 1...2 })).p
     }
     #expect(chances[0] < 0.01 && chances[1] > 0.5)
   }

@@ -415,7 +415,7 @@ def verdicts(report, bench, folder, timed):
     if timed:
         done, _ = engine(bench, folder, *arguments, "--reps", "8", "--thin", "1")
         report.check(
-            re.search(rb"\n  lmdb .* 1\xc3\x97 .*\n  rocksdb .* 0\.\d+\xc3\x97 +slower than lmdb, sure", done.stderr), "engine: a factor of several is sure", done.stderr)
+            re.search(rb"\n  lmdb .* 1\xc3\x97 .*\n  rocksdb .* 0\.\d+\xc3\x97 +slower, sure", done.stderr), "engine: a factor of several is sure", done.stderr)
     done, _ = engine(bench, folder, *arguments, "--reps", "2")
     report.check(
         b"requires 3 repetitions" in done.stderr and b", sure" not in done.stderr, "engine: of two repetitions nothing is sure", done.stderr)

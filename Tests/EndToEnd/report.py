@@ -53,8 +53,7 @@ def answers(report, bench: str, folder: str, rng: random.Random) -> None:
     speeds = {"quick": 50.0, "twin": 50.0, "slow": 150.0}
     # The seed is fixed, because with some seeds equal configurations differ by chance.
     out = told(bench, written(folder, "known", measured(random.Random(1), speeds, [500, 5_000])))
-    report.check(
-        "5,000 reads/s, median: quick or twin" in out or "5,000 reads/s, median: twin or quick" in out, "equal ones are too close to call", out)
+    report.check("5,000 reads/s, median: no winner" in out and "Too close to call." in out, "equal ones are too close to call", out)
     report.check("slower, sure" in out and "10 repetitions" in out, "three times the latency is sure", out)
     report.check("500 reads/s, median" in out and "500 reads/s, 99th" not in out, "no p99 of 500 requests", out)
     report.check("5,000 reads/s, 99th percentile" in out, "a p99 of 5,000 requests", out)

@@ -186,7 +186,7 @@ def test_pauses_withhold_a_verdict_only_if_they_could_explain_it(bench: Bench, l
     p99 = bench.results(lines)["stalls", "p99"]
     assert p99["value"] == pytest.approx(3e8, rel=0.05), "a pause is never subtracted"
     assert p99["verdict"] == ("no verdict: the machine paused" if is_explained else "slower, sure")
-    assert bench.results(lines)["even", "p50"]["verdict"] == "slower, sure"
+    assert bench.results(lines)["stalls", "p50"]["verdict"] == "faster, sure"
     text = bench.report(lines)
     assert ("stalls: 4 % of the time, up to 400 ms" in text and "even: none" in text) == is_explained
     assert ("stalls stalled: a request took 400 ms" in text) != is_explained

@@ -51,8 +51,8 @@ def test_a_stall_decides_the_ranking_but_is_not_significant(bench: Bench) -> Non
     stalled = [[1e5] * 1000] * 4 + [[1e5] * 900 + [5e7] * 100]
     lines = rows(stalled, label="stalls") + steady(2e5, label="even")
     text = bench.report(lines, first={"ask": {"rate": 2000, "latency": "p99"}})
-    assert re.search(r"99th percentile: even, 20\d µs. Not significant", text)
-    assert re.search(r"stalls +(49.\d|50(.\d)?) ms +100 µs .* slower, not significant", text)
+    assert re.search(r"99th percentile: no winner \(even 20\d µs, .*\). Not significant", text)
+    assert re.search(r"stalls +(49.\d|50(.\d)?) ms +100 µs .* baseline", text) and re.search("even .*  not significant", text)
     assert "median: stalls, 100 µs. Statistically significant." in text
 
 
@@ -83,7 +83,7 @@ def test_chosen_percentiles(bench: Bench) -> None:
 
 def test_ratios_are_to_the_first_configuration(bench: Bench) -> None:
     lines = steady(2e5, label="first") + steady(1e5, label="second")
-    assert re.search(r"vs first.*\n +second .* 0.5× .* fastest +linearizable\n +first .* 1× .* slower, sure", bench.report(lines))
+    assert re.search(r"vs first.*\n +second .* 0.5× .* faster, sure +linearizable\n +first .* 1× .* baseline", bench.report(lines))
 
 
 def test_the_floor_is_the_limit_and_never_wins(bench: Bench) -> None:

@@ -82,7 +82,7 @@ def test_absent_keys_are_misses_and_empty_values_are_not(bench: Bench, launcher:
             for row in run.rows:
                 assert row["misses"] == (row["requests"] if row["label"] == "empty" else 0), (protocol, row["test"])
             assert "misses are faster than hits: empty" in run.text
-            assert not [line for line in run.text.splitlines() if line.startswith("  empty") and "fastest" in line]
+            assert not [line for line in run.text.splitlines() if line.startswith("  empty") and "×" in line]
 
 
 @pytest.mark.parametrize(("spare", "status"), [(0, 0), (-1, 1)])

@@ -22,8 +22,9 @@ extension Analysis {
     // An absolute bound, which also covers a single configuration: a generous allowance per write and copy.
     let copies = (fields.number("members") ?? 1) + (fields.number("replicas") ?? 0)
     let isExcessive = most.series.value > max(65_536, 16 * record) * copies
-    guard most.ratio >= 3 || isExcessive else { return nil }
-    let other = places.count > 1 ? ", \(times(most.ratio).dropLast()) times as much as \(places[0].label)" : ""
+    let ratio = most.series.value / places[0].series.value
+    guard ratio >= 3 || isExcessive else { return nil }
+    let other = places.count > 1 ? ", \(times(ratio).dropLast()) times as much as \(places[0].label)" : ""
     return
       "\(most.label) writes \(Metric.diskBytes.text(most.series.value)) to disk per write\(other), at \(names[loadResults.load])."
   }

@@ -49,17 +49,16 @@ package final class Series {
     let shared = turns.filter(other.turns.contains)
     let isPaired = shared.count >= 3
     let (old, new) = isPaired ? (other.only(shared), only(shared)) : (other, self)
-    // `bootstrap` has a fixed seed, so both sides draw the same indices. For unpaired samples, reverse one side's draws
-    // to make them independent.
-    let draws = zip(old.drawn, isPaired ? new.drawn : new.drawn.reversed()).map { $1 / $0 }
-    return Difference(
-      old: old.values, new: new.values, isPaired: isPaired, ratio: value / other.value,
-      interval: central(draws, alpha: alpha))
+    return Difference(old: old.values, new: new.values, isPaired: isPaired, ratio: value / other.value) {
+      // `bootstrap` has a fixed seed, so both sides draw the same indices. For unpaired samples, reverse one side's
+      // draws to make them independent.
+      central(zip(old.drawn, isPaired ? new.drawn : new.drawn.reversed()).map { $1 / $0 }, alpha: alpha)
+    }
   }
 
   /// The interval of the ratio to `other`, by the same rule as `range`.
-  func ratios(to other: Series, _ difference: Difference?) -> ClosedRange<Double> {
-    if let difference, values.count >= 5, other.values.count >= 5 { return difference.interval }
+  func ratios(to other: Series) -> ClosedRange<Double> {
+    if values.count >= 5, other.values.count >= 5, let found = difference(from: other) { return found.interval() }
     let shared = turns.filter(other.turns.contains)
     let all =
       shared.isEmpty

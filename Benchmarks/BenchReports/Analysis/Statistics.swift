@@ -6,31 +6,27 @@ import Foundation
 struct Difference {
   /// The new printed value divided by the old one.
   let ratio: Double
-  /// The bootstrap interval of `ratio`.
-  let interval: ClosedRange<Double>
+  /// The bootstrap interval of `ratio`. It is computed on demand, because most verdicts do not need it.
+  let interval: () -> ClosedRange<Double>
   /// The two-sided p-value of Student's t-test.
   let p: Double
-  /// Every pair moved in the same direction or, for unpaired samples, the two ranges do not overlap.
-  let isSeparated: Bool
   /// The repetitions' mean moved the same way as `ratio`.
   let isConsistent: Bool
   /// The smallest ratio above 1 that would be significant at the given level.
   let detectable: (Double) -> Double
 
   /// `isPaired` means that one run interleaved both sides. Nil if a side has fewer than 3 repetitions.
-  init?(old: [Double], new: [Double], isPaired: Bool, ratio: Double, interval: ClosedRange<Double>) {
+  init?(old: [Double], new: [Double], isPaired: Bool, ratio: Double, interval: @escaping () -> ClosedRange<Double>) {
     guard old.count >= 3, new.count >= 3 else { return nil }
     let (a, b) = (old.map { log($0) }, new.map { log($0) })
     let (variance, freedom): (Double, Double)
     if isPaired {
       let shifts = zip(a, b).map { $1 - $0 }
       (variance, freedom) = (Self.variance(shifts) / Double(a.count), Double(a.count - 1))
-      isSeparated = shifts.allSatisfy { $0 > 0 } || shifts.allSatisfy { $0 < 0 }
     } else {
       let (va, vb) = (Self.variance(a) / Double(a.count), Self.variance(b) / Double(b.count))
       let parts = va * va / Double(a.count - 1) + vb * vb / Double(b.count - 1)
       (variance, freedom) = (va + vb, max(1, (va + vb) * (va + vb) / max(1e-300, parts)))
-      isSeparated = (a.max() ?? 0) < (b.min() ?? 0) || (b.max() ?? 0) < (a.min() ?? 0)
     }
     (self.ratio, self.interval) = (ratio, interval)
     let shift = Self.mean(b) - Self.mean(a)

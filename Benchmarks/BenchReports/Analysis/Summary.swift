@@ -6,7 +6,11 @@ extension Analysis {
   /// `withRankings` adds the ranking that answers a matrix's question, and those that the table does not judge.
   package func summary(withRankings: Bool) -> String {
     let judged = resultsByLoad.filter { !$0.load.isSearchStep }.flatMap(judgedRankings)
-    let blocks = judged.map { load, ranking in load.participants.map { row($0, load.load, ranking) } }
+    let blocks = judged.map { load, ranking in
+      let ranked = ranking?.places.map(\.participant) ?? []
+      let others = load.participants.filter { one in !ranked.contains { $0.label == one.label } }
+      return (ranked + others).map { row($0, load.load, ranking) }
+    }
     var table = ResultTable(rows: blocks.flatMap { $0 })
     table.hidden = configurations.count > 1 ? [] : ["ratio"]
     var rows = table.aligned.map { "  " + $0 }[...]
@@ -42,7 +46,7 @@ extension Analysis {
   private func title(_ results: LoadResults, _ ranking: Ranking?) -> String {
     let mix = results.load["operation"].isEmpty ? results.participants[0].lines[0].fields.text("mix") : ""
     let name = names[results.load] + (mix.isEmpty ? "" : " (\(mix))")
-    guard let ranking, configurations.count > 1, let base = baseline(ranking) else { return name }
+    guard let ranking, configurations.count > 1, let base = ranking.baseline else { return name }
     return "\(name); \(ranking.figure.menuName) relative to \(base.label)"
   }
 
@@ -59,8 +63,7 @@ extension Analysis {
       rows($0).first { $0.contains { $0.key == "configuration" && $0.shown == results.label } }
     }
     func shown(_ key: String) -> String { compared?.first { $0.key == key }?.shown ?? "" }
-    // The ratio is to the baseline, so the verdict must name the best configuration, to which it refers.
-    let verdict = shown("verdict").replacing(/^slower|^more/) { "\($0.0) than \(ranking?.places.first?.label ?? "")" }
+    let verdict = shown("verdict")
     // Differences of this time show the cost of each kind of read transaction.
     let transaction =
       load["test"].hasPrefix("getsame") ? value(.rate).map { (load.number("threads") ?? 1) * 1e9 / $0 } : nil

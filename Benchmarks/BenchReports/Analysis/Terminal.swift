@@ -89,19 +89,21 @@ extension Analysis {
 
   /// `40,000 reads/s, median: needletail, 946 µs. Statistically significant.`
   private func sentence(_ ranking: Ranking) -> String {
-    let value = ranking.places.first.map { ranking.figure.text($0.series.value) }
-    let summary = [ranking.places.count == 1 && !hasSeveralConfigurations ? nil : ranking.winner, value].compactMap {
-      $0
+    func value(_ place: Ranking.Entry) -> String { ranking.figure.text(place.series.value) }
+    var result = ranking.places.first.map { (hasSeveralConfigurations ? $0.label + ", " : "") + value($0) } ?? "none"
+    if ranking.places.count > 1, ranking.winner == nil {
+      result = "no winner (" + ranking.places.prefix(3).map { $0.label + " " + value($0) }.joined(separator: ", ") + ")"
     }
-    let significanceText = ranking.significanceText.isEmpty ? "" : " " + ranking.significanceText
-    return "\(names[ranking.load]), \(ranking.figure.name): \(summary.joined(separator: ", ")).\(significanceText)"
+    let significance = ranking.significanceText
+    return "\(names[ranking.load]), \(ranking.figure.name): \(result)."
+      + (significance.isEmpty ? "" : " " + significance)
   }
 
   private var hasSeveralConfigurations: Bool { configurations.count > 1 }
 
-  /// Details of the best configuration: ` (median of repetitions 940 µs, max 12 ms, client-bound)`.
+  /// Details of the winner or the only result: ` (median of repetitions 940 µs, max 12 ms, client-bound)`.
   private func details(_ ranking: Ranking) -> String {
-    guard let best = ranking.places.first else { return "" }
+    guard let best = ranking.places.count == 1 ? ranking.places.first : ranking.winner else { return "" }
     let maximum = ranking.figure.isLatency ? best.participant.series(.maximum) : nil
     let parts =
       [
@@ -117,37 +119,26 @@ extension Analysis {
     table.hidden.formUnion(hasSeveralConfigurations ? [] : ["ratio"])
     let isMerged = ranking.places.allSatisfy(\.series.isMerged) && ranking.figure.isLatency
     table.headings = [
-      "value": isMerged ? "all requests" : ranking.figure.name, "verdict": "vs best",
+      "value": isMerged ? "all requests" : ranking.figure.name,
       "max": ranking.figure.isLatency ? "max" : "max latency",
-      "ratio": "vs " + (baseline(ranking)?.label ?? "first"),
+      "ratio": "vs " + (ranking.baseline?.label ?? "first"),
     ]
     return table
   }
 
-  /// Ratios are to the first configuration that has a result.
-  func baseline(_ ranking: Ranking) -> Ranking.Entry? {
-    configurations.lazy.compactMap { label in ranking.places.first { $0.label == label } }.first
-  }
-
   /// A row for each configuration, the best first.
   func rows(_ ranking: Ranking) -> [ResultTable.Row] {
-    let (figure, base, places) = (ranking.figure, baseline(ranking), ranking.places + ranking.floors)
+    let (figure, base, places) = (ranking.figure, ranking.baseline, ranking.places + ranking.floors)
     return (places.map(\.label) + ranking.missing.map(\.label)).map { label -> ResultTable.Row in
       let (place, participant) = (places.first { $0.label == label }, participant(ranking.load, label))
-      var ratio: Double?
-      var interval: ClosedRange<Double>?
-      if let own = place?.series, let other = base?.series {
-        ratio = own.value / other.value
-        if own !== other, ranking.repetitions > 1 { interval = own.ratios(to: other, own.difference(from: other)) }
-      }
       let verdict = place.map(ranking.word) ?? ranking.missing.first { $0.label == label }?.why
       return [
         .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
         .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
         .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
         .number("max", figure == .size ? nil : place?.participant.series(.maximum)?.value, Metric.maximum.text),
-        .text("baseline", base?.label ?? ""), .number("ratio", ratio, times),
-      ] + ResultTable.Cell.interval(interval) + [
+        .text("baseline", base?.label ?? ""), .number("ratio", base == nil ? nil : place?.ratio, times),
+      ] + ResultTable.Cell.interval(place?.interval) + [
         .text("verdict", verdict ?? ""), .text("reads", participant?.reads ?? ""),
         .number("repetitions", participant.map { Double($0.lines.count) }, JSONLine.figure),
         .number("errors", participant?.errors) { $0 > 0 ? grouped(JSONLine.figure($0)) : "" },

@@ -1,23 +1,21 @@
 // The significance of a difference, in words.
 
 enum Verdict: String {
-  case sure, likely
+  /// The only verdict that says which side is better.
+  case sure
   case unclear = "too close to call"
-  /// The values are far apart, but the repetitions disagree, as they do after a single stall.
+  /// Worth more repetitions: the values are far apart, as after a single stall, or the test passes only before the
+  /// correction for multiple comparisons.
   case noisy = "not significant"
-
-  var isChange: Bool { self == .sure || self == .likely }
 
   init(_ difference: Difference, corrected: Double, threshold: Double = 0.05, alpha: Double = 0.05) {
     let factor = max(difference.ratio, 1 / difference.ratio)
     if factor <= 1 + threshold {
       self = .unclear
-    } else if difference.isConsistent, corrected < alpha, !difference.interval.contains(1) {
+    } else if difference.isConsistent, corrected < alpha, !difference.interval().contains(1) {
       self = .sure
-    } else if difference.isConsistent, difference.p < alpha || difference.isSeparated {
-      self = .likely
     } else {
-      self = factor > 1.25 ? .noisy : .unclear
+      self = factor > 1.25 || difference.p < alpha ? .noisy : .unclear
     }
   }
 }

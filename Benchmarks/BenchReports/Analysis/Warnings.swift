@@ -32,7 +32,8 @@ extension Analysis {
         ? "Pauses of the machine could explain some results, which get no verdict. Pauses by configuration: \(pauseShares)."
         : nil,
       foreign > 0.1
-        ? "Other processes used \(percent(min(1, foreign))) of the CPU time. Rely on the ranking, not on the values."
+        ? "Other processes used \(percent(min(1, foreign))) of the CPU time, which can change both the values and their "
+          + "order. Measure on an idle machine."
         : nil,
       lacksRepetitions ? "A significance test requires 3 repetitions. Use 10 to detect small differences." : nil,
       isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,

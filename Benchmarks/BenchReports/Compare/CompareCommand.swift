@@ -19,8 +19,7 @@ package struct CompareCommand: ParsableCommand {
       0. A warning names the results that only one file has.
 
       A change is marked 'sure' if it exceeds --threshold and is significant at --alpha after correction for all \
-      compared metrics. It is marked 'likely' if it is significant only without that correction, or if the \
-      repetitions of the two sides do not overlap. Use 10 repetitions; 3 detect only large changes.
+      compared metrics. Only such a change is called better or worse. Use 10 repetitions; 3 detect only large changes.
       """)
 
   @Argument(help: "The result file of the baseline run.") var old: String

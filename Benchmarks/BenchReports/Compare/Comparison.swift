@@ -171,7 +171,7 @@ struct Comparison {
   var notes: [String] {
     var lines = collapses + caveats.map { "! " + $0 }
     lines.append(
-      "\(rows.count) metrics, \(rows.count(where: \.verdict.isChange)) changed, \(rows.count(where: \.isWorse)) significantly worse"
+      "\(rows.count) metrics, \(rows.count { $0.verdict == .sure }) changed, \(rows.count(where: \.isWorse)) significantly worse"
     )
     let seen = rows.map(\.detectable).sorted()
     if let least = seen.first, let most = seen.last {
@@ -192,12 +192,12 @@ extension Comparison.Row {
   fileprivate var title: String { name + ", " + cell.label.sanitized }
   fileprivate var isWorse: Bool { cell.isSubject && verdict == .sure && loss > 1 }
   /// The sort key: significant regressions come first.
-  fileprivate var rank: Int { isWorse ? 0 : verdict == .sure ? 1 : verdict == .likely ? 2 : 3 }
+  fileprivate var rank: Int { isWorse ? 0 : verdict == .sure ? 1 : verdict == .noisy ? 2 : 3 }
 
-  private var word: String { (verdict == .unclear ? "" : loss > 1 ? "worse, " : "better, ") + verdict.rawValue }
+  private var word: String { (verdict != .sure ? "" : loss > 1 ? "worse, " : "better, ") + verdict.rawValue }
 
   fileprivate var text: String {
-    let range = difference.interval
+    let range = difference.interval()
     let medians = [old, new].compactMap(\.repetitionMedian).map(figure.text)
     return padded(title + " ", -44) + padded(figure.key + " ", -6) + padded(figure.text(old.value), 10) + " → "
       + padded(figure.text(new.value), -11) + Comparison.factor(difference.ratio)
@@ -213,7 +213,7 @@ extension Comparison.Row {
       .number("median_of_repetitions_after", new.repetitionMedian, figure.text),
       .number("ratio", difference.ratio, times),
     ]
-    return figures + ResultTable.Cell.interval(difference.interval) + [
+    return figures + ResultTable.Cell.interval(difference.interval()) + [
       .text("verdict", word), .data("operation", cell.load["operation"].sanitized),
     ]
   }

@@ -1,18 +1,10 @@
-// The page's picture of engines: each rate and size relative to LMDB, or to the first engine if LMDB did not run. With
-// several datasets, each test has a panel. All panels share one axis.
+// The page's picture of engines: each rate and size relative to the baseline. With several datasets, each test has a
+// panel. All panels share one axis.
 import BenchDrivers
 import Foundation
 
 struct EngineMarkup {
-  private struct Bar {
-    let label: String
-    let ratio: Double
-    let range: ClosedRange<Double>
-    let difference: Difference?
-    var verdict: Verdict?
-  }
-
-  private typealias Row = (ranking: Ranking, bars: [Bar])
+  private typealias Row = (ranking: Ranking, bars: [Ranking.Entry])
 
   private let analysis: Analysis
   private let looks: SeriesStyles
@@ -25,30 +17,15 @@ struct EngineMarkup {
     let rankings = [Metric.rate, .size].flatMap { figure in
       analysis.rankings.filter { $0.load["suite"] == "engine" && $0.figure == figure && $0.places.count > 1 }
     }
-    let engines = looks.order.filter { label in rankings.contains { $0.series(label) != nil } }
-    guard let base = engines.first(where: { $0 == "lmdb" }) ?? engines.first else { return nil }
+    guard let base = looks.order.first(where: rankings.compactMap(\.baseline?.label).contains) else { return nil }
     (self.analysis, self.looks, self.base) = (analysis, looks, base)
     let reads = rankings.filter { EngineTests.isRead($0.load["test"]) }
-    rows = (reads + rankings.filter { !EngineTests.isRead($0.load["test"]) }).map { ($0, Self.bars($0, engines, base)) }
-      .filter { !$0.1.isEmpty }
-    axis = Axis(rows.flatMap(\.bars).flatMap { [$0.range.lowerBound, $0.range.upperBound] }, around: 1, labels: 4)
+    rows = (reads + rankings.filter { !EngineTests.isRead($0.load["test"]) }).filter { $0.baseline?.label == base }
+      .map { ($0, $0.places.filter { !$0.isReference }.sorted { looks.index($0.label) < looks.index($1.label) }) }
+    axis = Axis(rows.flatMap(\.bars).map(Self.band).flatMap { [$0.lowerBound, $0.upperBound] }, around: 1, labels: 4)
   }
 
-  private static func bars(_ ranking: Ranking, _ engines: [String], _ base: String) -> [Bar] {
-    guard let reference = ranking.series(base) else { return [] }
-    var bars = engines.filter { $0 != base }.compactMap { label in
-      ranking.series(label).map { series in
-        let difference = series.difference(from: reference)
-        return Bar(
-          label: label, ratio: series.value / reference.value, range: series.ratios(to: reference, difference),
-          difference: difference)
-      }
-    }
-    for (i, p) in holm(bars.map { $0.difference?.p ?? 1 }).enumerated() {
-      bars[i].verdict = bars[i].difference.map { Verdict($0, corrected: p) }
-    }
-    return bars
-  }
+  private static func band(_ bar: Ranking.Entry) -> ClosedRange<Double> { bar.interval ?? bar.ratio...bar.ratio }
 
   var text: String {
     let datasets = Set(rows.map { row in ["shape", "n", "key_bytes", "value_bytes"].map { row.ranking.load[$0] } })
@@ -59,13 +36,9 @@ struct EngineMarkup {
       if panels.last?.title != title { panels.append((title, [])) }
       panels[panels.count - 1].rows.append(row)
     }
-    let marks =
-      rows.flatMap(\.bars).contains { $0.verdict == nil }
-      ? "Too few repetitions for a significance test."
-      : "A ratio with “?” is likely, and one with “~” is not significant."
     return """
       <h2 id="h-e">Storage engines, relative to \(base.markup)</h2>
-      <p class="sub">To the right of the line, an engine is faster or larger than \(base.markup). A band is the range of a ratio. \(marks)</p>
+      <p class="sub">To the right of the line, an engine is faster or larger than \(base.markup). A band is the range of a ratio. A ratio with “~” is not significant.</p>
       <p class="means">\(means)</p><div class="ratios">\(panels.map(panel).joined())</div>
       """
   }
@@ -94,9 +67,9 @@ struct EngineMarkup {
       """
   }
 
-  private func bar(_ bar: Bar) -> String {
-    let mark = bar.verdict.map { $0 == .sure ? "" : $0 == .likely ? "?" : "~" } ?? ""
-    return "<div class=\"\(looks.classes(bar.label))\">\(axis.strip(bar.ratio, bar.range, looks.mark(bar.label)))"
+  private func bar(_ bar: Ranking.Entry) -> String {
+    let mark = bar.verdict == .sure ? "" : "~"
+    return "<div class=\"\(looks.classes(bar.label))\">\(axis.strip(bar.ratio, Self.band(bar), looks.mark(bar.label)))"
       + "<b><span class=\"sr\">\(bar.label.markup) </span>\(times(bar.ratio))\(mark)</b></div>"
   }
 }

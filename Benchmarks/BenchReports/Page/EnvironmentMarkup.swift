@@ -51,7 +51,7 @@ struct EnvironmentMarkup {
         "95 % bootstrap interval of 2,000 resamples; with fewer than 5 repetitions, the measured range"
       ),
       ("Sure", "statistically significant: a difference above 5 %, with p < 0.05 after Holm's correction"),
-      ("Likely", "a difference above 5 %, with p < 0.05 before the correction or with all repetitions in agreement"),
+      ("Baseline", "the first configuration that has a result; ratios, ranges and verdicts refer to it"),
     ]
     return facts.filter { !$0.1.isEmpty }.map { "<dt>\($0.0)</dt><dd>\($0.1.sanitized.markup)</dd>" }.joined()
   }

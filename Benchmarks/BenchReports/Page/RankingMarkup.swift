@@ -1,4 +1,4 @@
-// The top of the page: the best configuration for one load and metric, the significance of its lead, and warnings.
+// The top of the page: the ranking for one load and metric, its winner if there is one, and warnings.
 import BenchDrivers
 
 struct RankingMarkup {
@@ -10,14 +10,40 @@ struct RankingMarkup {
     let list = warnings.map { "<li>\($0.markup)</li>" }.joined()
     let significanceText =
       ranking.significanceText.isEmpty ? "" : "<span class=\"sure\">\(ranking.significanceText)</span> "
-    let isAlone = looks.order.count < 2
-    let value = (ranking.places + ranking.floors).first.map { ranking.figure.text($0.series.value) }
-    let headline = isAlone ? value ?? (ranking.load.isSearch ? "None" : "Saturated") : ranking.winner
+    let only = ranking.places.first ?? (ranking.missing.isEmpty ? ranking.floors.first : nil)
+    let headline =
+      ranking.places.count > 1
+      ? ranking.winner?.label ?? "No winner"
+      : only.map { ranking.figure.text($0.series.value) } ?? (ranking.load.isSearch ? "None" : "Saturated")
     return """
       <div><p class="win\(headline.count > 40 ? " long" : "")">\(headline.markup)</p>
-      <p class="say">\(significanceText)\(ranking.text.markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
+      <p class="say">\(significanceText)\(summary(ranking).markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
       <div>\(table(ranking))</div>
       """
+  }
+
+  /// `The median latency is 946 µs. The runner-up, redis, has 2.5 ms.`
+  private func summary(_ ranking: Ranking) -> String {
+    let (figure, load) = (ranking.figure, ranking.load)
+    let values = ranking.places.map { figure.text($0.series.value) }
+    guard let value = values.first else {
+      guard ranking.floors.isEmpty else { return "Only the floor has a result." }
+      return load.isSearch ? "No rate meets the limit." : "All configurations are saturated at this rate."
+    }
+    let fact =
+      switch figure {
+      case .rate, .percentile, .maximum: "The \(figure.menuName) is \(value)."
+      case .capacity: "The highest rate with \(load.latencyLimit?.title ?? "the latency within the limit") is \(value)."
+      case .diskBytes: "The disk receives \(value) per write."
+      case .memory: "The peak of resident memory is \(value)."
+      case .size: "The store takes \(value) on disk."
+      case .cpu: "The server uses \(value) of CPU time per request."
+      case .upstreamCPU: "The upstream uses \(value) of CPU time per request."
+      case .replicaCPU: "The replicas use \(value) of CPU time per request."
+      }
+    if values.count < 2 { return fact }
+    guard ranking.winner != nil else { return "The two leading results are \(value) and \(values[1])." }
+    return fact + " The runner-up, \(ranking.places[1].label), has \(values[1])."
   }
 
   private func table(_ ranking: Ranking) -> String {
@@ -29,13 +55,13 @@ struct RankingMarkup {
     let head = """
       <caption class="sr">\(analysis.names[ranking.load].markup), \(figure.name)</caption><thead><tr><th scope="col">Configuration</th>
       <th class="strip" aria-hidden="true">\(axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
-      <th scope="col" class="n">vs best <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
+      <th scope="col" class="n">vs baseline <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
       """
     let rows = places.enumerated().map { i, place in
       let maximum = place.participant.series(.maximum).map {
         "<small class=\"note\">max \(Metric.maximum.text($0.value))</small>"
       }
-      let range = i == 0 || ranking.repetitions < 2 ? "" : " <small class=\"hs\">[\(span(place.ratios))]</small>"
+      let range = place.interval.map { " <small class=\"hs\">[\(span($0))]</small>" } ?? ""
       return """
         <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(place.participant.notesMarkup)</th>
         <td class="strip">\(axis.strip(place.series.value, ranges[i], looks.mark(place.label)))</td>

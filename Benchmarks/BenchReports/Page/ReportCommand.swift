@@ -10,9 +10,9 @@ package struct ReportCommand: ParsableCommand {
       Reads the results of any subcommand and version. Several files are combined: runs with the same binaries, \
       settings, file system and input files add repetitions. Other runs are shown side by side.
 
-      A difference is marked 'sure' if it exceeds 5% and is statistically significant (p < 0.05) after correction \
-      for all comparisons in its table. It is marked 'likely' if it is significant only without that correction, or \
-      appears in every repetition. Use 10 repetitions; 3 detect only large differences.
+      Ratios and verdicts refer to the baseline, which is the first configuration. A difference is marked 'sure' if \
+      it exceeds 5% and is statistically significant (p < 0.05) after correction for all comparisons in its table. \
+      Only such a difference has a winner. Use 10 repetitions to detect small differences.
 
       Percentiles are computed over all requests of all repetitions. A percentile is omitted if fewer than ten \
       requests were slower, or if the server was saturated. It gets no verdict if pauses of the machine could \

@@ -3,7 +3,7 @@ import BenchDrivers
 import Foundation
 
 struct TableMarkup {
-  /// The number of selectable baselines other than the best. More would make the page megabytes in size.
+  /// The number of selectable baselines. More would make the page megabytes in size.
   private static let basesMax = 12
 
   let analysis: Analysis
@@ -89,40 +89,27 @@ struct TableMarkup {
       "<table class=\"data\" id=\"all\"><thead><tr>\(head.joined())</tr></thead><tbody>\(body.joined())</tbody></table>"
   }
 
-  /// For each metric, the ratios to the best of each load and to each configuration.
+  /// For each metric, the ratios to the baseline and to each configuration.
   var views: [View] {
     let figures = analysis.figures.filter { figure in analysis.rankings.contains { $0.figure == figure } }
     let bases = looks.order.count < 2 ? [] : looks.order.prefix(Self.basesMax)
     return figures.flatMap { figure in ([nil] + bases.map { $0 }).map { view($0, figure) } }
   }
 
-  /// The ratios of one metric to `base`, or to each load's best if `base` is nil. Holm's correction covers all rows.
+  /// The ratios of one metric to `base`, or to each load's baseline if `base` is nil.
   private func view(_ base: String?, _ figure: Metric) -> View {
-    let differences = entries.map { entry -> (Difference?, Series, Series)? in
-      guard let ranking = analysis.ranking(entry.loadResults.load, figure),
-        let own = series(ranking.load, figure, entry.participant.label),
-        let other = base == nil ? ranking.places.first?.series : series(ranking.load, figure, base ?? "")
-      else { return nil }
-      let isSame = entry.participant.label == (base ?? ranking.places[0].label)
-      return (isSame ? nil : own.difference(from: other), own, other)
-    }
-    let corrected = holm(differences.map { $0?.0?.p ?? 1 })
-    let rows = entries.indices.map { i -> Ratio in
-      guard let (difference, own, other) = differences[i] else {
-        return Ratio(verdict: entries[i].participant.fellBehind ? "saturated" : "")
+    let rows = analysis.resultsByLoad.flatMap { results in
+      let ranking = analysis.ranking(results.load, figure)
+      let reference = ranking?.series(base ?? ranking?.baseline?.label ?? "")
+      let compared = reference.flatMap { ranking?.entries(relativeTo: $0) } ?? []
+      return results.participants.map { participant -> Ratio in
+        guard let ranking, let entry = compared.first(where: { $0.label == participant.label }) else {
+          return Ratio(verdict: participant.fellBehind ? "saturated" : "")
+        }
+        return Ratio(
+          ratio: rounded(entry.ratio), text: times(entry.ratio), range: entry.interval.map(span) ?? "",
+          verdict: ranking.word(entry))
       }
-      let ratio = own.value / other.value
-      let label = base ?? analysis.ranking(entries[i].loadResults.load, figure)?.places.first?.label
-      if entries[i].participant.label == label {
-        return Ratio(ratio: 1, text: "1×", verdict: base == nil ? "best" : "baseline")
-      }
-      return Ratio(
-        ratio: rounded(ratio), text: times(ratio),
-        range: own.values.count < 2 ? "" : span(own.ratios(to: other, difference)),
-        verdict: entries[i].participant.isFloor
-          ? "limit"
-          : own.isPaused || other.isPaused
-            ? Ranking.pausedVerdict : figure.word(ratio, difference.map { Verdict($0, corrected: corrected[i]) }))
     }
     return View(base: base ?? "", figure: figure.key, rows: rows)
   }
@@ -164,14 +151,5 @@ extension Analysis {
     }
     return ifMeasured(.capacity) + [.rate] + shown + [.maximum, .cpu]
       + ifMeasured(.upstreamCPU, .replicaCPU, .diskBytes, .memory, .size)
-  }
-}
-
-extension Metric {
-  fileprivate func word(_ ratio: Double, _ verdict: Verdict?) -> String {
-    if verdict == .unclear { return "no clear difference" }
-    let isWorse = isRate ? ratio < 1 : ratio > 1
-    let side = isCost ? (isWorse ? "more" : "less") : isWorse ? "slower" : "faster"
-    return ([side] + [verdict?.rawValue].compactMap { $0 }).joined(separator: ", ")
   }
 }

@@ -58,7 +58,7 @@ struct EngineCommand: ParsableCommand {
     help: ArgumentHelp(
       "Add a named configuration of an engine. Repeatable.", valueName: "name=engine option …"))
   var with: [String] = []
-  @Option(help: "Number of repetitions.") var reps = 3
+  @Option(help: "Number of repetitions.") var reps = 5
   @Flag(help: "Repeat each read test while another thread overwrites records.")
   var writer = false
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false

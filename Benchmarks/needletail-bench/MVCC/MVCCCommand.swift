@@ -14,7 +14,7 @@ struct MVCCCommand: ParsableCommand {
   @Option(help: "Tests, comma-separated: \(MVCCTest.names).") var tests = MVCCTest.names
   @Option(help: "Number of records, such as 250k or 1M.", transform: number) var n: UInt64 = 1_000_000
   @Option(help: "Duration of each measurement, in seconds.") var seconds = 3.0
-  @Option(help: "Number of repetitions.") var reps = 3
+  @Option(help: "Number of repetitions.") var reps = 5
   @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
   @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
     String?

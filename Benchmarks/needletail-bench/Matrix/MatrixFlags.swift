@@ -85,7 +85,7 @@ struct MatrixFlags: ParsableArguments {
       "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
       "beside": beside, "within": within, "n": n,
       "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
-      "existing": text(existing), "reads": reads == "both" ? "serializable,linearizable" : reads, "members": members,
+      "existing": text(existing), "reads": reads == "both" ? "linearizable,serializable" : reads, "members": members,
       "replicas": replicas, "socket": socket,
       "endpoint": endpoint, "tls": text(tls), "auth": text(auth), "memory": memory, "target": target,
       "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,

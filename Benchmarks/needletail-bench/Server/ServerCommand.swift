@@ -51,7 +51,7 @@ struct ServerCommand: ParsableCommand {
       """)
   var loads: String?
   @Flag(help: "Measure reads while another client puts at full speed.") var writer = false
-  @Option(help: "Number of repetitions.") var reps = 3
+  @Option(help: "Number of repetitions.") var reps = 5
   @OptionGroup var flags: MatrixFlags
   @OptionGroup var options: RunOptions
   @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false

@@ -23,7 +23,7 @@ struct WatchCommand: ParsableCommand {
   @Option(help: "Maximum number of puts in flight.") var window = 4
   @Option(help: "Value size in bytes.") var valueBytes = 256
   @Option(help: "Duration of each measurement, in seconds.") var seconds = 3.0
-  @Option(help: "Number of repetitions.") var reps = 3
+  @Option(help: "Number of repetitions.") var reps = 5
   @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
   @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
     String?

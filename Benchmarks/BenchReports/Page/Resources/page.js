@@ -317,7 +317,7 @@ function prepareTable() {
     name()
   })
   $('by').innerHTML = [...new Set(data.views.map(view => view.figure))].map(by => option(by, data.figures[by])).join('')
-  $('base').innerHTML = [...new Set(data.views.map(view => view.base))].map(base => option(base, base || 'the best of each load')).join('')
+  $('base').innerHTML = [...new Set(data.views.map(view => view.base))].map(base => option(base, base || 'the baseline')).join('')
   $('find').oninput = () => { state.find = $('find').value; keep(); table() }
 }
 
