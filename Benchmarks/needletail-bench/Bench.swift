@@ -1,5 +1,6 @@
 import ArgumentParser
 import BenchReports
+import Glibc
 import NeedletailCommit
 
 @main
@@ -11,4 +12,19 @@ struct Bench: ParsableCommand {
       MatrixCommand.self, ReportCommand.self, CompareCommand.self, EngineCommand.self, ServerCommand.self,
       MVCCCommand.self, WatchCommand.self, YCSBCommand.self, FloorCommand.self, ReaderCommand.self,
     ])
+
+  static func main() {
+    raiseOpenFileLimit()
+    main(MatrixFlags.withSwitchValues(Array(CommandLine.arguments.dropFirst())))
+  }
+
+  /// The usual soft limit of 1,024 is below the connections that a load may have. Servers inherit the new limit.
+  private static func raiseOpenFileLimit() {
+    var limit = rlimit()
+    let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
+    guard getrlimit(resource, &limit) == 0 else { return }
+    // A container may allow a billion, and some programs loop over every possible descriptor.
+    limit.rlim_cur = max(limit.rlim_cur, min(limit.rlim_max, 1 << 16))
+    setrlimit(resource, &limit)
+  }
 }

@@ -4,6 +4,8 @@ package struct DumpReader {
   package struct Section: Equatable {
     /// Nil for the unnamed database.
     package var name: String?
+    /// LMDB compares the keys from their last byte. That includes `integerkey`, whose keys are little-endian.
+    package var hasReversedKeys = false
     var encoding = DumpEncoding.bytevalue
   }
 
@@ -14,6 +16,8 @@ package struct DumpReader {
     var value = Int(Int32.max)
   }
 
+  /// Whether a section that `hasReversedKeys` is read. If not, it is rejected.
+  package var acceptsReversedKeys = false
   /// The current entry.
   package private(set) var key: [UInt8] = []
   package private(set) var value: [UInt8] = []
@@ -100,6 +104,8 @@ package struct DumpReader {
     case "database":
       guard !setting.isEmpty else { throw failure("the name of the database is empty") }
       section.name = setting
+    case _ where acceptsReversedKeys && ["integerkey", "reversekey"].contains(keyword):
+      if setting != "0" { section.hasReversedKeys = true }
     default:
       // Other keywords, such as mapsize, do not affect the data.
       guard setting != "0", let (flag, advice) = Self.unsupportedFlag(keyword) else { return }

@@ -44,6 +44,15 @@ struct DataFileTests {
     #expect(error?.description.contains("line 3: " + cause) == true)
   }
 
+  @Test(arguments: ["integerkey", "reversekey"]) func aDatasetKeepsTheOrderOfKeysThatLMDBComparesFromTheEnd(
+    flag: String
+  ) throws {
+    let dump =
+      section("format=print\ndatabase=x\n\(flag)=1", "9000", "a", "0100", "b")
+      + section("format=print\ndatabase=y", "12", "c")
+    #expect(try records(dump) == ["x/0009=a", "x/0010=b", "y/12=c"])
+  }
+
   @Test func aDatasetFromAnLMDBDumpOfSeveralDatabasesPrefixesEachKeyWithItsDatabaseName() throws {
     let dump = section("format=print\ndatabase=x", "a", "1") + section("format=print\ndatabase=y", "a", "2")
     #expect(try records(dump) == ["x/a=1", "y/a=2"])

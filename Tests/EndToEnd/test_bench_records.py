@@ -59,6 +59,12 @@ def test_every_format_gives_the_same_records(bench: Bench, launcher: Launcher, t
     assert identity(save(bench, records | {b"plain": b"texT"})) != found["lines"]
 
 
+def test_a_directory_is_rejected_with_advice(bench: Bench) -> None:
+    assert "snapshot save" in bench.call("engine --data-file .", status=1)
+    subprocess.run(["mdb_load", "-f", save(bench, {b"key": b"value"}), "."], cwd=bench.directory, check=True)
+    assert "mdb_dump" in bench.call("engine --data-file .", status=1)
+
+
 def test_all_engines_skip_keys_that_one_cannot_store(bench: Bench) -> None:
     run = engine(bench, f"--tests load --data-file {save(bench, {b'k' * length: b'value' for length in (1, 511, 512, 5000)})}")
     assert run.values("label", "n", "skipped_records") == [(label, 2, 2) for label in ("backend", "lmdb", "rocksdb")]

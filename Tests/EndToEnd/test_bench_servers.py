@@ -2,6 +2,8 @@
 
 import base64
 import re
+import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -345,3 +347,26 @@ def test_floor(bench: Bench) -> None:
     run = bench.server("--servers floor --value-size 1,64KiB --loads 1x1,4x16")
     assert run.values("label", "value_bytes") == [("floor", 1)] * 2 + [("floor", 64 << 10)] * 2
     assert all(run.values("requests"))
+
+
+@pytest.mark.parametrize(("flags", "labels"), [
+    ("--tls no,yes smoke", ["needletail plaintext", "needletail TLS"]), ("--tls smoke", ["needletail"]),
+    ("smoke --auth=no,yes --tls", ["needletail no auth", "needletail auth"]),
+    ("smoke --tls --reads both", ["needletail linearizable", "needletail serializable"])])
+def test_switches_are_axes_with_the_default_first(bench: Bench, flags: str, labels: list[str]) -> None:
+    plan = bench.call(f"matrix --dry-run --only needletail {flags}")
+    assert [line.split(":")[0].strip() for line in plan.splitlines() if line.startswith("  needletail")] == labels
+    assert "; TLS" in plan
+
+
+@pytest.mark.parametrize(("flags", "percentage"), [("", "0"), ("--auto-aof-rewrite-percentage 50", "50")])
+def test_redis_rewrites_its_log_only_on_request(bench: Bench, flags: str, percentage: str) -> None:
+    with tempfile.TemporaryDirectory() as short, bench.running(f"--with 'peer=redis --unixsocket {short}/s {flags}' --rates 10"):
+        setting = subprocess.check_output(["redis-cli", "-s", f"{short}/s", "config", "get", "auto-aof-rewrite-percentage"], text=True)
+    assert setting.split()[1] == percentage
+
+
+def test_connections_may_exceed_the_soft_limit_on_open_files(bench: Bench) -> None:
+    arguments = bench.with_options(bench.short("--servers needletail --loads 200x1")).split()
+    subprocess.run(["prlimit", "--nofile=128:", bench.program, *arguments], cwd=bench.directory, check=True)
+    assert '"connections":200' in bench.out.read_text()

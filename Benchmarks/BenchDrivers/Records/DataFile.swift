@@ -52,6 +52,13 @@ final class DataFile {
     guard descriptor >= 0, fstat(descriptor, &status) == 0 else {
       throw BenchError("cannot read the data file \(path): \(String(cString: strerror(errno)))")
     }
+    guard status.st_mode & S_IFMT != S_IFDIR else {
+      close(descriptor)
+      throw BenchError(
+        access(path + "/data.mdb", F_OK) == 0
+          ? "\(path) is an LMDB database, not a dump: pipe the output of `mdb_dump DIR`, with --data-file -"
+          : "\(path) is a directory, not a data file: save a server's records with `needletailctl snapshot save FILE`")
+    }
     (self.path, self.descriptor, self.prefix) = (path == "-" ? "/dev/stdin" : path, descriptor, Array(prefix.utf8))
     size = status.st_mode & S_IFMT == S_IFREG ? status.st_size : nil
     (table, progress) = (RecordTable(prefix: prefix), ProgressLine("reading \(path)"))
@@ -183,6 +190,7 @@ final class DataFile {
 
   private func parseDump() throws {
     var reader = DumpReader(read: nextChunk)
+    reader.acceptsReversedKeys = true
     var (names, described) = (0, 0)
     while let section = try reader.nextSection() {
       enter(namespace: section.name ?? "")
@@ -193,7 +201,9 @@ final class DataFile {
         if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) {
           described += 1
         } else {
-          try reader.key.withUnsafeBytes { key in try reader.value.withUnsafeBytes { try add(key, $0) } }
+          // Reversing the bytes gives every engine LMDB's order.
+          let key = section.hasReversedKeys ? reader.key.reversed() : reader.key
+          try key.withUnsafeBytes { key in try reader.value.withUnsafeBytes { try add(key, $0) } }
         }
       }
     }

@@ -57,15 +57,21 @@ package struct Address: Sendable, CustomStringConvertible {
         setsockopt(socket, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
         return socket
       }
-      reason = String(cString: strerror(errno))
+      reason = Self.lastError
       if socket >= 0 { close(socket) }
       next = place.ai_next
     }
     throw BenchError("cannot connect to \(self): \(reason)")
   }
 
+  private static var lastError: String {
+    errno == EMFILE
+      ? "too many open files: raise `ulimit -Hn`, or use fewer connections" : String(cString: strerror(errno))
+  }
+
   private static func connect(path: String) throws -> Int32 {
     let socket = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    guard socket >= 0 else { throw BenchError("cannot connect to \(path): \(lastError)") }
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)
     withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
@@ -74,7 +80,7 @@ package struct Address: Sendable, CustomStringConvertible {
     }
     guard code == 0 else {
       defer { close(socket) }
-      throw BenchError("cannot connect to \(path): \(String(cString: strerror(errno)))")
+      throw BenchError("cannot connect to \(path): \(lastError)")
     }
     return socket
   }

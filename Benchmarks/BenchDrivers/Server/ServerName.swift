@@ -26,7 +26,7 @@ package enum ServerName: String, CaseIterable {
   package var configuration: String {
     switch self {
     case .needletail, .needletailGRPC, .needletailLocal: "defaults but no quota, durable puts"
-    case .redis, .valkey: "appendonly yes, appendfsync always, save none"
+    case .redis, .valkey: "appendonly yes, appendfsync always, save none, auto-aof-rewrite-percentage 0"
     case .etcd, .etcd2: "defaults but a quota of 8 GiB, durable puts"
     case .floor: "one epoll thread that responds with a constant"
     }

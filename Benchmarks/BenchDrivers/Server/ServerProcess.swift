@@ -79,6 +79,8 @@ package final class ServerProcess {
       var words = [
         "--bind", "127.0.0.1", "--dir", folder, "--save", "", "--appendonly", "yes", "--appendfsync", "always",
       ]
+      // Loading would start a rewrite of the append-only file, which then competes with the measurement.
+      words += ["--auto-aof-rewrite-percentage", "0"]
       words += isSecure ? ["--port", "0", "--tls-port", port, "--tls-auth-clients", "no"] : ["--port", port]
       if let files { words += ["--tls-cert-file", files.certificate, "--tls-key-file", files.key] }
       if setup.server.auth { words += ["--user", user.name, "on", ">" + (user.password ?? ""), "~*", "+@all"] }

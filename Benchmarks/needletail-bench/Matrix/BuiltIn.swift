@@ -154,9 +154,8 @@ enum BuiltIn {
     configurations:                   # add --tls, --auth, or --tests range --only needletail,needletail-grpc
       needletail:      {server: needletail}
       needletail-grpc: {server: needletail-grpc}
-      # Loading large values would start a rewrite of the append-only file, which competes with the reads.
-      valkey:          {server: valkey, flags: [--auto-aof-rewrite-percentage, 0]}
-      redis:           {server: redis, flags: [--auto-aof-rewrite-percentage, 0]}
+      valkey:          {server: valkey}
+      redis:           {server: redis}
     test: get
     loads:
       - {loop: closed, connections: 8, depth: [1, 8]}

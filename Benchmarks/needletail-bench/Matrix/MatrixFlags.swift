@@ -17,6 +17,17 @@ struct MatrixFlags: ParsableArguments {
     """
   }
 
+  private static func switchHelp(_ text: String) -> ArgumentHelp {
+    ArgumentHelp(text + " The value is optional: 'no,yes' measures both.", valueName: "no,yes")
+  }
+
+  /// Turns a bare `--tls` or `--auth` into `--tls=yes`. The parser would take a matrix's name after it for its value.
+  static func withSwitchValues(_ arguments: [String]) -> [String] {
+    zip(arguments, arguments.dropFirst() + [""]).map { word, next in
+      ["--tls", "--auth"].contains(word) && list(next).first.flatMap(parseBoolean) == nil ? word + "=yes" : word
+    }
+  }
+
   @Option(help: "Tests, comma-separated: \(ServerWorkload.names.joined(separator: ", ")).") var tests: String?
   @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
   @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
@@ -57,8 +68,8 @@ struct MatrixFlags: ParsableArguments {
     name: [.customLong("endpoint"), .customLong("ask")], help: "The member that clients use: leader, follower or all.")
   var endpoint: String?
   @Option(help: "How clients connect: tcp (the default), unix, or tcp,unix.") var socket: String?
-  @Flag(help: "Start the servers with a generated certificate, and connect over TLS.") var tls = false
-  @Flag(help: "Start the servers with authentication, and connect as a generated user.") var auth = false
+  @Option(help: switchHelp("Start the servers with a generated certificate, and connect over TLS.")) var tls: String?
+  @Option(help: switchHelp("Start the servers with authentication, and connect as a generated user.")) var auth: String?
   @Option(help: "A cgroup memory limit for each member and replica, such as 256MiB. Requires root.") var memory: String?
 
   @Option(
@@ -87,7 +98,7 @@ struct MatrixFlags: ParsableArguments {
       "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
       "existing": text(existing), "reads": reads == "both" ? "linearizable,serializable" : reads, "members": members,
       "replicas": replicas, "socket": socket,
-      "endpoint": endpoint, "tls": text(tls), "auth": text(auth), "memory": memory, "target": target,
+      "endpoint": endpoint, "tls": tls, "auth": auth, "memory": memory, "target": target,
       "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,
       "insecure-skip-tls-verify": text(insecureSkipTlsVerify), "max-write-bytes": maxWriteBytes,
     ])
