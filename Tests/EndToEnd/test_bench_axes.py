@@ -1,8 +1,10 @@
 """Cold caches, memory limits, datasets and YCSB workloads in needletail-bench."""
 
+import base64
 import json
 import re
 import subprocess
+import zlib
 from pathlib import Path
 
 import pytest
@@ -51,10 +53,48 @@ def test_cold_engine_reads_from_disk(bench: Bench, engine: str) -> None:
     assert cold > 10 * warm
 
 
+def mean_latency(encoded: str) -> float:
+    """The mean of a `latency_hdr`, in seconds."""
+    index, counts = 0, {}
+    for varint in re.findall(rb"[\x80-\xff]*[\0-\x7f]", zlib.decompress(base64.b64decode(encoded)[8:])[40:]):
+        count, is_gap = divmod(sum((byte & 127) << 7 * i for i, byte in enumerate(varint)), 2)
+        power = max(0, index // 128 - 1)
+        counts[index - 128 * power << power] = 0 if is_gap else count
+        index += count + 1 if is_gap else 1
+    return sum(value * count for value, count in counts.items()) / sum(counts.values()) / 1e9
+
+
+def test_cold_latencies_agree_with_the_rate(bench: Bench) -> None:
+    """Both come from the same readings of the clock, so this holds on a busy machine too."""
+    keys = {"get": 1, "multiget": 16, "full": 500, "getfirst": 1}
+    run = bench.measure(f"engine --reps 1 --n 500 --thin 32 --threads 2 --cache cold --tests {','.join(keys)}")
+    assert {("lmdb", ""), ("lmdb", "MDB_NORDAHEAD")} < set(run.values("engine", "flags"))
+    for row in run.rows:
+        assert mean_latency(row["latency_hdr"]) * row["ops_per_s"] == pytest.approx(2 * keys[row["test"]], rel=0.02), row
+    assert "sampled" not in run.text
+
+
+@pytest.mark.usefixtures("disk")
+def test_every_engine_reads_a_whole_large_value_from_disk(bench: Bench) -> None:
+    run = bench.measure(f"{ENGINE} --tests getfirst --n 20 --value-size 256KiB --cache cold")
+    assert min(run.values("disk_bytes_read_per_op")) >= 256 << 10
+    assert "bytes read per operation" in bench.call("report out.jsonl")
+
+
+def test_a_load_of_engines_has_its_own_tests_and_records(bench: Bench) -> None:
+    write_matrix(bench, "n: 100", "tests: [full, getseq]\nloads: [{tests: full}, {tests: getseq, records: {n: 7}}]")
+    assert set(bench.measure("matrix m.yaml --n 50").values("test", "n")) == {("full", 50), ("getseq", 7)}
+    rows = bench.measure("matrix m.yaml --tests full").rows
+    assert [row["n"] for row in rows] == [100, 100] and rows[-1]["finished"]
+    assert "no load runs the test zipf" in bench.call("matrix m.yaml --tests zipf", status=1)
+    assert "cannot be a pipe" in bench.call("matrix cold --data-file -", status=1)
+
+
 @pytest.mark.usefixtures("disk")
 def test_cold_server_reads_from_disk(bench: Bench) -> None:
     cold, warm = sorted(bench.server("--servers needletail --cache cold,warm --value-size 4KiB").rows, key=lambda row: row["cache"])
     assert cold["disk_bytes_read"] >= 50 * 4096 and cold["restart_ms"] > 0
+    assert cold["disk_bytes_read_per_op"] * cold["requests"] == pytest.approx(cold["disk_bytes_read"], rel=0.01)
     assert not warm.keys() & {"disk_bytes_read", "restart_ms"}
     assert all(0 < row["rss_anonymous_bytes"] < row["rss_bytes"] for row in (cold, warm))
 
@@ -94,6 +134,7 @@ def test_engine_runs_in_a_cgroup(bench: Bench) -> None:
 def test_memory_is_an_axis_of_engines(bench: Bench) -> None:
     run = bench.measure(f"{ENGINE} --engines backend --n 100 --memory 192MiB,256MiB")
     assert run.values("label", "memory") == [("backend 192 MiB", LIMIT), ("backend 256 MiB", 256 << 20)]
+    assert all(row["samples"] == 4000 and "disk_bytes_read_per_op" in row for row in run.rows)
 
 
 @pytest.mark.smoke

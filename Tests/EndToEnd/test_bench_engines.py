@@ -112,6 +112,7 @@ def test_failed_reader_process_fails_the_run(bench: Bench, tmp_path: Path) -> No
     ("--processes 1 --engines hash", "'hash' has no reader processes"),
     ("--processes 1 --cache cold", "reader processes take no"),
     ("--processes 1 --commit-rate 0", "--commit-rate must be a number"),
+    ("--tests getfirst --writer", "takes no 'processes' or 'writer'"),
     ("--commit-rate 5", "--commit-rate requires --processes or --writer"),
 ])
 def test_invalid_reader_processes(bench: Bench, arguments: str, message: str) -> None:

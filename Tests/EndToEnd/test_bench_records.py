@@ -73,7 +73,7 @@ def test_all_engines_skip_keys_that_one_cannot_store(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize(("name", "reads", "writes"), [
-    pytest.param("mixed", ["multiget", "miss", "seek"], ["load", "bulk", "queue"], id="mixed"),
+    pytest.param("mixed", ["multiget", "multiget256", "miss", "seek", "scan10k", "getfirst", "getseq"], ["load", "bulk", "queue"], id="mixed"),
     pytest.param("one-short-key", ["get"], ["queue"], id="one-short-key"), *EXHAUSTIVE])
 def test_engines_agree_on_extreme_records(bench: Bench, name: str, reads: list[str], writes: list[str]) -> None:
     engines = [*WRITERS, "hash"]

@@ -23,7 +23,7 @@ extension Setup<EngineName> {
     case .hash: return n * (Record.length + 48)
     case .rocksdb:
       let bytes = n * (Record.length + 16)
-      let cache = words.contains { $0.contains("block_cache") } ? 0 : bytes
+      let cache = options.contains { $0.contains("block_cache") } ? 0 : bytes
       // Two write buffers of 64 MiB. A flush or a compaction holds several copies of its current record.
       return cache + min(bytes, 128 << 20) + 4 * Record.valueLengthMax
     }

@@ -1,6 +1,6 @@
 // The parameters of an engine's read measurement, and its estimated duration.
 
-package struct EngineRead {
+package struct EngineRead: Codable {
   package var test: ReadTest
   package var threads: Int
   /// Another thread overwrites records during the test.
@@ -15,14 +15,39 @@ package struct EngineRead {
   package var commitRate: Int?
   /// The store is reopened and the warm-up gets every key, so that threads start in the same state as reader processes.
   package var reopens = false
+  /// Some engine of the run has a memory limit. The others are then measured in the same way.
+  package var isLimited = false
 
   package init(
     test: ReadTest, threads: Int, withWriter: Bool = false, isCold: Bool = false, thin: Int = 1,
-    inProcesses: Bool = false, commitRate: Int? = nil, reopens: Bool = false
+    inProcesses: Bool = false, commitRate: Int? = nil, reopens: Bool = false, isLimited: Bool = false
   ) {
     (
       self.test, self.threads, self.withWriter, self.isCold, self.thin, self.inProcesses, self.commitRate, self.reopens
     ) = (test, threads, withWriter, isCold, thin, inProcesses, commitRate, reopens)
+    self.isLimited = isLimited
+  }
+
+  package var readsDisk: Bool { isCold || isLimited }
+  package var warmsUp: Bool { !isCold && !test.getsEachKeyOnce }
+
+  /// Gets in key order meet new pages at a steady rate, so a sample represents them if it has a whole block.
+  package func timesEveryRead(n: UInt64) -> Bool {
+    readsDisk || test.keys == .onceShuffled || test.keys == .onceInOrder && n < 2 * threads * ReadLoop.transactionLength
+  }
+
+  package func rounds(n: UInt64) -> Int {
+    // A second scan of everything would not be cold.
+    if isCold, case .fullScans = test.loop { return 1 }
+    return max(2, test.rounds(n) / thin)
+  }
+
+  func plan(n: UInt64, seed: UInt64, zipf: Zipf?, thread: Int) -> ReadPlan {
+    let gets = min(Int(n), threads * rounds(n: n) * ReadLoop.transactionLength)
+    return ReadPlan(
+      n: n, rounds: rounds(n: n), seed: ReadPlan.seed(seed, ofReader: thread), zipf: zipf,
+      isSampled: !timesEveryRead(n: n),
+      share: test.getsEachKeyOnce ? gets * thread / threads..<gets * (thread + 1) / threads : nil)
   }
 
   package var testName: String { test.name + (inProcesses ? "+processes" : "") + (withWriter ? "+writer" : "") }
@@ -37,6 +62,9 @@ package struct EngineRead {
   /// The estimated duration. `RunEstimate` corrects it during the run.
   package func seconds(_ n: UInt64) -> Double {
     let warmUp = reopens ? Double(n) * 0.6e-6 : 0
-    return 0.1 + warmUp + Double(threads) * Double(min(n, 1_000_000)) * (isCold ? 100e-6 : 1.2e-6) / Double(thin)
+    // Without a warm-up, the whole file may be read, however few the operations are.
+    let preparation = warmsUp ? 0.1 : 0.7
+    let each = isLimited ? 400e-6 : isCold ? 100e-6 : 1.2e-6
+    return preparation + warmUp + Double(threads) * Double(min(n, 1_000_000)) * each / Double(thin)
   }
 }

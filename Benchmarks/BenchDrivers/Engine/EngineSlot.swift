@@ -13,11 +13,20 @@ package enum EngineName: String, CaseIterable, Codable {
 }
 
 extension Setup<EngineName> {
+  /// The user's options, after those that a memory limit needs. RocksDB's usual block cache would outgrow the limit. A
+  /// small one leaves the memory to the page cache, which holds the same blocks.
+  var options: [String] {
+    guard base == .rocksdb, let limit = server.memory, !words.contains(where: { $0.contains("block_cache") }) else {
+      return words
+    }
+    return ["block_based_table_factory={block_cache=\(limit / 16)}"] + words
+  }
+
   /// The store for the current records. Each dataset has its own directory, so that a kept store is not reused for another.
   package func makeSlot(directory: String, keepsStores: Bool) -> any EngineSlot {
     func slot<Store: Engine>(_: Store.Type) -> any EngineSlot {
       Slot<Store>(
-        folder: "\(directory)/\(label)/\(Self.storeName)", options: words, keepsStores: keepsStores && base != .hash)
+        folder: "\(directory)/\(label)/\(Self.storeName)", options: options, keepsStores: keepsStores && base != .hash)
     }
     return switch base {
     case .backend: slot(BackendEngine.self)
@@ -47,7 +56,7 @@ package protocol EngineSlot: AnyObject {
   var isReadOnly: Bool { get }
   /// The test `load` opens a kept store if there is one.
   func write(_ test: WriteTest) throws -> Measurement
-  /// Each thread calls `whenWarm` between its warm-up and its measurement.
+  /// Calls `whenWarm` between the warm-up and the measurement.
   func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
     -> [Measurement]
   /// Opens the loaded store with additional options. An open store is closed and synced first.
@@ -56,6 +65,8 @@ package protocol EngineSlot: AnyObject {
   func evict() throws
   /// Reads an evicted store back into memory.
   func restore() throws
+  /// Closes the store while `body` runs, so that another process can open it. Its files are evicted, or else cached.
+  func whileClosed<R>(evicts: Bool, _ body: () throws -> R) throws -> R
   /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
   func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
   var fileBytes: Int { get }
@@ -73,8 +84,8 @@ final class Slot<Store: Engine>: EngineSlot {
   private let keepsStores: Bool
   private var store: Store?
   private var isEvicted = false
-  /// No test has read the store since it was loaded.
-  private var isUnread = false
+  /// No test has read the store since it was opened.
+  private var isUnread = true
 
   init(folder: String, options: [String], keepsStores: Bool) {
     self.folder = folder
@@ -119,7 +130,6 @@ final class Slot<Store: Engine>: EngineSlot {
 
   private func load(_ test: WriteTest) throws -> Measurement {
     close()
-    isUnread = true
     // The marker file is written after a complete load. It records the options, because some affect the store's layout.
     let (loaded, layoutOptions) = (folder + "/loaded", options.joined(separator: " "))
     if keepsStores, (try? String(contentsOfFile: loaded, encoding: .utf8)) == layoutOptions {
@@ -168,16 +178,24 @@ final class Slot<Store: Engine>: EngineSlot {
     store = try Store(directory: folder + "/random", count: n, options: options + extra)
   }
 
-  func evict() throws {
-    close()
-    syncFiles(below: folder, evicts: true)
-    store = try Store(directory: folder + "/random", count: n, options: options)
-    isEvicted = true
+  func evict() throws { try whileClosed(evicts: true) {} }
+
+  func restore() throws { if isEvicted { try readAll() } }
+
+  private func readAll() throws {
+    _ = try read(EngineRead(test: .full, threads: 1, isCold: true), seed: 0, zipf: nil) {}
+    isEvicted = false
   }
 
-  func restore() throws {
-    if isEvicted { _ = try read(EngineRead(test: .full, threads: 1), seed: 0, zipf: nil) {} }
-    isEvicted = false
+  func whileClosed<R>(evicts: Bool, _ body: () throws -> R) throws -> R {
+    if isReadOnly { return try body() }
+    if !evicts { try readAll() }
+    close()
+    syncFiles(below: folder, evicts: evicts)
+    isEvicted = evicts
+    let result = try body()
+    try reopen(adding: [])
+    return result
   }
 
   func read(_ read: EngineRead, seed: UInt64, zipf: Zipf?, whenWarm: @escaping () throws -> Void) throws
@@ -185,7 +203,8 @@ final class Slot<Store: Engine>: EngineSlot {
   {
     let store = try opened()
     let (n, test, threads) = (n, read.test, read.threads)
-    if isUnread, !isEvicted, !read.reopens {
+    Record.touchesEveryPage = read.readsDisk || !read.warmsUp
+    if isUnread, !isEvicted, !read.reopens, read.warmsUp {
       var reader = try store.makeReader()
       try Self.getEveryKey(&reader, n: n)
       isUnread = false
@@ -197,18 +216,17 @@ final class Slot<Store: Engine>: EngineSlot {
         line.wait()
         throw error
       }
+      let plan = read.plan(n: n, seed: seed, zipf: zipf, thread: thread)
       // The warm-up does a twentieth of the work with another seed, which fills the CPU's caches.
-      let rounds = max(2, test.rounds(n) / read.thin)
-      let warm = ReadPlan(n: n, rounds: max(1, rounds / 20), seed: ~seed, zipf: zipf)
+      let warm = ReadPlan(n: n, rounds: max(1, plan.rounds / 20), seed: ~seed, zipf: zipf)
       let warming = Result {
-        if read.isCold { return }
+        guard read.warmsUp else { return }
         if read.reopens { try Self.getEveryKey(&reader, n: n) }
         _ = try reader.measure(test, warm)
       }
       line.wait()
       try warming.get()
-      try whenWarm()
-      let plan = ReadPlan(n: n, rounds: rounds, seed: ReadPlan.seed(seed, ofReader: thread), zipf: zipf)
+      if thread == 0 { try whenWarm() }
       return try reader.measure(test, plan)
     }
   }
@@ -246,6 +264,6 @@ final class Slot<Store: Engine>: EngineSlot {
 
   func close() {
     store?.close()
-    store = nil
+    (store, isUnread) = (nil, true)
   }
 }

@@ -10,15 +10,19 @@ package struct ReadTest {
     ReadTest(name: "getfresh", loop: .freshGets),
     // This get has no cache misses, so memory latency does not hide the cost of the transaction.
     ReadTest(name: "getsame", loop: .freshGets, keys: .same, isUsual: false) { 5 * get.rounds($0) },
-    ReadTest(name: "multiget", loop: .multigets, alias: ("multireadrandom", ", 16 keys at a time")),
+    ReadTest(name: "multiget", loop: .multigets(16), alias: ("multireadrandom", ", 16 keys at a time")),
+    ReadTest(name: "multiget256", loop: .multigets(256), isUsual: false),
     ReadTest(name: "zipf", loop: .gets, keys: .zipf),
     ReadTest(name: "miss", loop: .gets, keys: .missing, alias: ("readmissing", "")),
     ReadTest(name: "seek", loop: .seeks, isUsual: false),
-    ReadTest(name: "scan100", loop: .scans, unit: "records", alias: ("seekrandom", ", with 100 nexts")) {
+    ReadTest(name: "scan100", loop: .scans(100), unit: "records", alias: ("seekrandom", ", with 100 nexts")) {
       Int(min(max($0 / 500, 64), 2_000))
     },
+    ReadTest(name: "scan10k", loop: .scans(10_000), unit: "records", isUsual: false) { _ in 20 },
     full,
     ReadTest(name: "count", loop: .counts, unit: "counts") { _ in 64 },
+    ReadTest(name: "getfirst", loop: .gets, keys: .onceShuffled, isUsual: false),
+    ReadTest(name: "getseq", loop: .gets, keys: .onceInOrder, isUsual: false),
   ]
   package static let get = ReadTest(name: "get", loop: .gets, alias: ("readrandom", ""))
   static let full = ReadTest(name: "full", loop: .fullScans, unit: "records", alias: ("readseq", "")) { _ in 3 }
@@ -32,6 +36,12 @@ package struct ReadTest {
   var alias: DBBenchAlias?
   /// The rounds per thread, given the number of records. A round is a block of gets or scans, a full scan, or a count.
   var rounds: @Sendable (UInt64) -> Int = { Int(min(max($0, 64_000), 1_000_000)) / ReadLoop.transactionLength }
+
+  /// Every get is the first of its key. The test runs in a new process, without a warm-up.
+  package var getsEachKeyOnce: Bool { keys == .onceShuffled || keys == .onceInOrder }
+
+  /// Whether an operation in memory is so short that reading the clock would distort its rate.
+  package var isBrief: Bool { unit == "keys" }
 }
 
 package struct WriteTest {
@@ -125,15 +135,22 @@ package enum KeyChoice {
   case uniform, zipf, sequential, same
   /// Keys between those of uniformly chosen records.
   case missing
+  case onceShuffled, onceInOrder
 
   /// The distribution of `zipf`. Computing it takes O(n).
   package func popularity(n: UInt64) -> Zipf? { self == .zipf ? Zipf(count: n, theta: 0.99) : nil }
 
-  /// Returns a generator of record IDs.
-  func ids(n: UInt64, seed: UInt64, _ popularity: Zipf?) -> () -> UInt64 {
+  /// Returns a generator of record IDs. One that returns each ID once omits the first `skipped`.
+  func ids(n: UInt64, seed: UInt64, _ popularity: Zipf?, skipped: UInt64 = 0) -> () -> UInt64 {
     var rng = Rng(seed: seed)
     if let popularity { return { [scatter = Permutation(count: n)] in scatter(popularity.rank(&rng)) } }
     if self == .same { return { n / 2 } }
+    var position = skipped
+    if self == .onceInOrder { return { exchange(&position, with: position + 1) } }
+    if self == .onceShuffled {
+      // A single permutation is the order of the load, in which large values lie on the disk.
+      return { [scatter = Permutation(count: n)] in scatter(n - 1 - scatter(exchange(&position, with: position + 1))) }
+    }
     guard self == .sequential else { return { rng.below(n) } }
     var last = rng.below(n)
     return {

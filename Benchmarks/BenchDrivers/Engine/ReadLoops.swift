@@ -1,6 +1,9 @@
 // The timed loops of the read tests. Keys are generated in blocks before the clock starts, so a loop contains only the
-// engine's work and the checksum. In every sixteenth block of gets, each operation is timed separately to sample the
-// latencies. Those blocks are excluded from the throughput, because they include the cost of reading the clock.
+// engine's work and the checksum.
+//
+// Warm latencies are sampled: in every sixteenth block of gets, each operation is timed separately. Those blocks are
+// excluded from the throughput, because they include the cost of reading the clock. A sample would miss the first
+// reads of a store that is not warm, so there each operation is timed, and counts towards the throughput.
 import Histogram
 
 /// The result of one thread.
@@ -14,6 +17,16 @@ package struct Measurement {
 
   /// Operations per second of timed work.
   package var rate: Double { nanoseconds == 0 ? .nan : Double(operations) * 1e9 / Double(nanoseconds) }
+
+  /// Adds one timed call. It counts towards the rate unless it `isSample`.
+  @inline(__always)
+  fileprivate mutating func record(_ elapsed: UInt64, operations count: Int = 1, isSample: Bool = false) {
+    // The histogram would drop a longer time, such as that of a full scan from a slow disk.
+    _ = latencies.record(min(elapsed, latencies.highestTrackableValue))
+    if isSample { return }
+    nanoseconds &+= elapsed
+    operations &+= UInt64(count)
+  }
 }
 
 /// The inputs of a test other than the engine.
@@ -22,6 +35,11 @@ package struct ReadPlan {
   var rounds: Int
   package var seed: UInt64
   var zipf: Zipf?
+  var isSampled = true
+  /// This reader's part of the gets, if each key is read once. It replaces `rounds`.
+  var share: Range<Int>?
+
+  fileprivate func timesEachOperation(in round: Int) -> Bool { !isSampled || round % 16 == 1 }
 
   /// Each thread or process of a test has its own seed.
   package static func seed(_ seed: UInt64, ofReader index: Int) -> UInt64 { seed &+ UInt64(index) &* 0x1_0000 }
@@ -30,17 +48,16 @@ package struct ReadPlan {
 extension ReadTest {
   /// Runs the test on one reader. The keys depend only on the plan.
   package func run<Reader: EngineReader & ~Copyable>(_ reader: inout Reader, _ plan: ReadPlan) throws -> Measurement {
-    let (block, next) = (
-      try KeyBlock(capacity: ReadLoop.transactionLength), keys.ids(n: plan.n, seed: plan.seed, plan.zipf)
-    )
+    let block = try KeyBlock(capacity: ReadLoop.transactionLength)
     defer { withExtendedLifetime(block) {} }
-    let prepare = { block.fill(ReadLoop.transactionLength, areMissing: keys == .missing) { _ in next() } }
+    let next = keys.ids(n: plan.n, seed: plan.seed, plan.zipf, skipped: UInt64(plan.share?.lowerBound ?? 0))
+    let prepare = { count in block.fill(count, areMissing: keys == .missing) { _ in next() } }
     return switch loop {
-    case .gets: try ReadLoop.gets(&reader, plan.rounds, finds: keys != .missing, seeks: false, prepare)
-    case .seeks: try ReadLoop.gets(&reader, plan.rounds, finds: true, seeks: true, prepare)
-    case .freshGets: try ReadLoop.freshGets(&reader, plan.rounds, prepare)
-    case .multigets: try ReadLoop.multigets(&reader, plan.rounds, prepare)
-    case .scans: try ReadLoop.scans(&reader, plan, block, next)
+    case .gets: try ReadLoop.gets(&reader, plan, finds: keys != .missing, seeks: false, prepare)
+    case .seeks: try ReadLoop.gets(&reader, plan, finds: true, seeks: true, prepare)
+    case .freshGets: try ReadLoop.freshGets(&reader, plan, prepare)
+    case .multigets(let group): try ReadLoop.multigets(&reader, plan, group: group, prepare)
+    case .scans(let length): try ReadLoop.scans(&reader, plan, length: length, block, next)
     case .fullScans: try ReadLoop.fullScans(&reader, plan, first: block.key(0))
     case .counts: try ReadLoop.counts(&reader, plan, block)
     }
@@ -49,13 +66,11 @@ extension ReadTest {
 
 /// An enumeration instead of closures, so that each loop is specialized for each engine.
 enum ReadLoop {
-  case gets, seeks, freshGets, multigets, scans, fullScans, counts
+  case gets, seeks, freshGets, fullScans, counts
+  case multigets(_ keys: Int)
+  case scans(_ records: Int)
 
   static let transactionLength = 1_000
-  private static let group = 16
-  private static let scanLength = 100
-  private static let scansPerTransaction = 10
-  private static let samplePeriod = 16
 
   /// Rejects a store with other records than expected: its results would be attributed to the wrong dataset.
   private static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
@@ -85,18 +100,19 @@ enum ReadLoop {
 
   @inline(__always)
   fileprivate static func gets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, finds: Bool, seeks: Bool, _ prepare: () -> UnsafeBufferPointer<Bytes>
+    _ reader: inout Reader, _ plan: ReadPlan, finds: Bool, seeks: Bool, _ prepare: (Int) -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
     var result = Measurement()
     var total = Tally()
-    for round in 0..<rounds {
-      let keys = prepare()
-      if round % samplePeriod == 1 {
+    let count = plan.share?.count ?? plan.rounds * transactionLength
+    for (round, start) in stride(from: 0, to: count, by: transactionLength).enumerated() {
+      let keys = prepare(min(transactionLength, count - start))
+      if plan.timesEachOperation(in: round) {
         try reader.transaction { transaction in
-          for i in 0..<transactionLength {
+          for i in keys.indices {
             let before = nanoseconds()
             total.add(try seeks ? transaction.seek(keys[i]) : transaction.get(keys[i]))
-            _ = result.latencies.record(nanoseconds() &- before)
+            result.record(nanoseconds() &- before, isSample: plan.isSampled)
           }
         }
       } else {
@@ -107,59 +123,59 @@ enum ReadLoop {
           return tally
         }
         result.nanoseconds &+= nanoseconds() &- before
-        result.operations &+= UInt64(transactionLength)
+        result.operations &+= UInt64(keys.count)
         total.add((tally.found, tally.sum))
       }
     }
-    try expect(total.found, finds ? rounds * transactionLength : 0, "keys")
+    try expect(total.found, finds ? count : 0, "keys")
     result.checksum = total.sum
     return result
   }
 
   @inline(__always)
   fileprivate static func freshGets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, _ prepare: () -> UnsafeBufferPointer<Bytes>
+    _ reader: inout Reader, _ plan: ReadPlan, _ prepare: (Int) -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
     var result = Measurement()
     var total = Tally()
-    for round in 0..<rounds {
-      let keys = prepare()
-      if round % samplePeriod == 1 {
+    for round in 0..<plan.rounds {
+      let keys = prepare(transactionLength)
+      if plan.timesEachOperation(in: round) {
         for i in 0..<transactionLength {
           let before = nanoseconds()
           total.add(try reader.transaction { try $0.get(keys[i]) })
-          _ = result.latencies.record(nanoseconds() &- before)
+          result.record(nanoseconds() &- before, isSample: plan.isSampled)
         }
       } else {
         let before = nanoseconds()
         var tally = Tally()
         for key in keys { tally.add(try reader.transaction { try $0.get(key) }) }
         result.nanoseconds &+= nanoseconds() &- before
-        result.operations &+= UInt64(transactionLength)
+        result.operations &+= UInt64(keys.count)
         total.add((tally.found, tally.sum))
       }
     }
-    try expect(total.found, rounds * transactionLength, "keys")
+    try expect(total.found, plan.rounds * transactionLength, "keys")
     result.checksum = total.sum
     return result
   }
 
-  /// Multigets of sixteen keys. Each latency covers a whole multiget.
+  /// The rate counts keys, and each latency covers a whole multiget.
   @inline(__always)
   fileprivate static func multigets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ rounds: Int, _ prepare: () -> UnsafeBufferPointer<Bytes>
+    _ reader: inout Reader, _ plan: ReadPlan, group: Int, _ prepare: (Int) -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
     let groupCount = transactionLength / group
     var result = Measurement()
     var total = Tally()
-    for round in 0..<rounds {
-      let keys = prepare()
-      if round % samplePeriod == 1 {
+    for round in 0..<plan.rounds {
+      let keys = prepare(transactionLength)
+      if plan.timesEachOperation(in: round) {
         try reader.transaction { transaction in
           for i in 0..<groupCount {
             let before = nanoseconds()
             let found = try transaction.multiget(keys.extracting(i * group..<(i + 1) * group))
-            _ = result.latencies.record(nanoseconds() &- before)
+            result.record(nanoseconds() &- before, operations: group, isSample: plan.isSampled)
             total.add(found)
           }
         }
@@ -177,32 +193,29 @@ enum ReadLoop {
         total.add((tally.found, tally.sum))
       }
     }
-    try expect(total.found, rounds * groupCount * group, "keys")
+    try expect(total.found, plan.rounds * groupCount * group, "keys")
     result.checksum = total.sum
     return result
   }
 
-  /// Ten scans per transaction. The rate counts records, and each latency covers a whole scan.
+  /// The rate counts records, and each latency covers a whole scan.
   @inline(__always)
   fileprivate static func scans<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ plan: ReadPlan, _ block: KeyBlock, _ next: () -> UInt64
+    _ reader: inout Reader, _ plan: ReadPlan, length: Int, _ block: KeyBlock, _ next: () -> UInt64
   ) throws -> Measurement {
     var result = Measurement()
     var wanted = 0
     for _ in 0..<plan.rounds {
-      let keys = block.fill(scansPerTransaction) { _ in
+      let keys = block.fill(max(1, transactionLength / length)) { _ in
         let id = next()
-        wanted += min(scanLength, Int(plan.n - id))
+        wanted += min(length, Int(plan.n - id))
         return id
       }
       try reader.transaction { transaction in
         for key in keys {
           let before = nanoseconds()
-          let (records, sum) = try transaction.scan(from: key, limit: scanLength)
-          let elapsed = nanoseconds() &- before
-          _ = result.latencies.record(elapsed)
-          result.nanoseconds &+= elapsed
-          result.operations &+= UInt64(records)
+          let (records, sum) = try transaction.scan(from: key, limit: length)
+          result.record(nanoseconds() &- before, operations: records)
           result.checksum &+= sum
         }
       }
@@ -219,12 +232,9 @@ enum ReadLoop {
     for _ in 0..<plan.rounds {
       let before = nanoseconds()
       let (records, sum) = try reader.transaction { try $0.scan(from: first, limit: .max) }
-      let elapsed = nanoseconds() &- before
+      result.record(nanoseconds() &- before, operations: records)
       try expect(records, Int(plan.n), "records")
-      result.nanoseconds &+= elapsed
-      result.operations &+= UInt64(records)
       result.checksum &+= sum
-      _ = result.latencies.record(elapsed)
     }
     return result
   }
@@ -241,12 +251,9 @@ enum ReadLoop {
       let keys = block.fill(2) { first + UInt64($0) * (n / 10) }
       let before = nanoseconds()
       let count = try reader.transaction { try $0.count(from: keys[0], to: keys[1]) }
-      let elapsed = nanoseconds() &- before
+      result.record(nanoseconds() &- before)
       try expect(Int(count), Int(n / 10), "keys")
-      result.nanoseconds &+= elapsed
-      result.operations &+= 1
       result.checksum &+= count &* 31 &+ first
-      _ = result.latencies.record(elapsed)
     }
     return result
   }

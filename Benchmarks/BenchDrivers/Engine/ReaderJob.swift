@@ -9,24 +9,33 @@ package struct ReaderJob: Codable {
 
   package let label: String
   package let engine: EngineName
+  /// All options of the open.
   package let options: [String]
   package let directory: String
   package let dataset: Dataset
-  package let test: String
-  package let thin: Int
+  package let read: EngineRead
   package let seed: UInt64
 
   package init(
-    label: String, engine: EngineName, options: [String], directory: String, dataset: Dataset, test: String, thin: Int,
-    seed: UInt64
+    _ setup: Setup<EngineName>, adding extra: [String] = [], directory: String, read: EngineRead, seed: UInt64
   ) {
-    (self.label, self.engine, self.options, self.directory, self.dataset, self.test, self.thin, self.seed) = (
-      label, engine, options, directory, dataset, test, thin, seed
-    )
+    (label, engine, options, dataset) = (setup.label, setup.base, setup.options + extra, Record.dataset)
+    (self.directory, self.read, self.seed) = (directory, read, seed)
   }
 }
 
-/// A reader process's measurement, as it is sent to the parent.
+/// A test is sent as its name.
+extension ReadTest: Codable {
+  package init(from decoder: any Decoder) throws {
+    let name = try String(from: decoder)
+    guard let test = Self.all.first(where: { $0.name == name }) else { throw BenchError("unknown test '\(name)'") }
+    self = test
+  }
+
+  package func encode(to encoder: any Encoder) throws { try name.encode(to: encoder) }
+}
+
+/// The measurement of a reader process's thread, as it is sent to the parent.
 package struct ReaderResult: Codable {
   private let operations: UInt64
   private let nanoseconds: UInt64

@@ -21,7 +21,7 @@ package func inProcesses(_ jobs: [ReaderJob]) throws -> [Measurement] {
   for job in jobs { readers.append(try ReaderProcess(job)) }
   for reader in readers { try reader.waitUntilWarm() }
   for reader in readers { try reader.start() }
-  return try readers.map { try $0.result() }
+  return try readers.flatMap { try $0.results() }
 }
 
 /// The parent's side of `ReaderCommand`. The process writes its errors to the parent's standard error.
@@ -48,11 +48,11 @@ private struct ReaderProcess {
     do { try input.fileHandleForWriting.write(contentsOf: ReaderJob.signal) } catch { throw failure() }
   }
 
-  func result() throws -> Measurement {
+  func results() throws -> [Measurement] {
     let data = try output.fileHandleForReading.readToEnd()
     process.waitUntilExit()
     guard process.terminationStatus == 0, let data else { throw failure() }
-    return try JSONDecoder().decode(ReaderResult.self, from: data).measurement
+    return try JSONDecoder().decode([ReaderResult].self, from: data).map(\.measurement)
   }
 
   func stop() {

@@ -149,7 +149,7 @@ final class RocksDBEngine: Engine {
 }
 
 struct RocksDBReader: EngineReader, EngineTransaction, ~Copyable {
-  private static let batch = 64
+  private static let batch = 256
 
   private let engine: RocksDBEngine
   private let options: OpaquePointer

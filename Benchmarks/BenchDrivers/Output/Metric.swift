@@ -5,6 +5,8 @@ package enum Metric: Hashable {
   case rate, capacity, cpu, diskBytes, memory, maximum
   /// The disk space of an engine's store after the load.
   case size
+  /// The bytes read from the disk for each operation that `rate` counts.
+  case diskReads
   /// The parts of `cpu` that the members and the replicas use. Without replicas, the members use all of it.
   case upstreamCPU, replicaCPU
   case percentile(Double)
@@ -12,11 +14,11 @@ package enum Metric: Hashable {
   package static let p50 = percentile(50)
   package static let p99 = percentile(99)
 
-  /// `rate`, `capacity`, `cpu`, `upstream-cpu`, `replica-cpu`, `disk`, `memory`, `size`, or a percentile: `99.9`,
-  /// `p99.9` or `p999`.
+  /// `rate`, `capacity`, `cpu`, `upstream-cpu`, `replica-cpu`, `disk`, `disk-reads`, `memory`, `size`, or a percentile:
+  /// `99.9`, `p99.9` or `p999`.
   package init?(name: String) {
     let name = name.lowercased()
-    let named: [Metric] = [.rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory, .size]
+    let named: [Metric] = [.rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .diskReads, .memory, .size]
     if let figure = named.first(where: { $0.key.lowercased() == name }) {
       self = figure
       return
@@ -36,6 +38,7 @@ package enum Metric: Hashable {
     case .upstreamCPU: "upstream-CPU"
     case .replicaCPU: "replica-CPU"
     case .diskBytes: "disk"
+    case .diskReads: "disk-reads"
     case .memory: "memory"
     case .size: "size"
     case .maximum: "max"
@@ -53,6 +56,7 @@ package enum Metric: Hashable {
       case .replicaCPU: line.number("replica_cpu_us_per_request").map { $0 * 1e3 }
       case .capacity: line.number("capacity_per_s")
       case .diskBytes: line.number("disk_bytes_per_write")
+      case .diskReads: line.number("disk_bytes_read_per_op")
       case .memory: line.number("rss_peak_bytes")
       // Before 0.5.0, which added `conditions`, RocksDB's size included the space that it reserves beyond its files.
       case .size: line["conditions"] == nil && line.text("engine") == "rocksdb" ? nil : line.number("file_bytes")
@@ -71,7 +75,7 @@ package enum Metric: Hashable {
   /// Higher values are better.
   package var isRate: Bool { self == .rate || self == .capacity }
 
-  private var isSize: Bool { self == .diskBytes || self == .memory || self == .size }
+  private var isSize: Bool { [.diskBytes, .diskReads, .memory, .size].contains(self) }
 
   /// The metric is a resource that the system consumes.
   package var isCost: Bool { [.cpu, .upstreamCPU, .replicaCPU].contains(self) || isSize }
@@ -83,7 +87,7 @@ package enum Metric: Hashable {
     switch self {
     case .percentile(let value): (100 - value) / 100
     case .maximum: 0
-    case .rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .memory, .size: nil
+    case .rate, .capacity, .cpu, .upstreamCPU, .replicaCPU, .diskBytes, .diskReads, .memory, .size: nil
     }
   }
 
@@ -98,6 +102,7 @@ package enum Metric: Hashable {
     case .replicaCPU: "replica CPU per request"
     case .capacity: "capacity"
     case .diskBytes: "disk bytes per write"
+    case .diskReads: "bytes read per operation"
     case .memory: "peak memory"
     case .size: "size on disk"
     case .maximum: "maximum"

@@ -1,7 +1,7 @@
 // The records that a measurement reads and writes.
 import Foundation
 
-package struct Dataset: Codable {
+package struct Dataset: Codable, Equatable {
   package enum Source: Equatable, Codable {
     case generated
     /// The keys that a target already has under the prefix. Nothing is written.

@@ -5,7 +5,7 @@
 
 package typealias Bytes = UnsafeRawBufferPointer
 
-/// The unsafe globals are set only while no store is open and no other thread runs.
+/// The unsafe globals are set only while no other thread uses them.
 package enum Record {
   package nonisolated(unsafe) private(set) static var dataset = Dataset()
   package nonisolated(unsafe) private(set) static var count = UInt64.max
@@ -23,6 +23,8 @@ package enum Record {
   package nonisolated(unsafe) private(set) static var table: RecordTable?
   /// Set for the floor server, which returns a constant value: see FloorCommand.swift.
   nonisolated(unsafe) static var checksOnlyLength = false
+  /// Set for reads that are not warm: see `digest`.
+  nonisolated(unsafe) static var touchesEveryPage = false
   /// The table's entries, for its keys and for its values. Reading them needs no reference counting.
   nonisolated(unsafe) private static var keys: UnsafePointer<RecordTable.Entry>?
   nonisolated(unsafe) private static var values: UnsafePointer<RecordTable.Entry>?
@@ -111,12 +113,24 @@ package enum Record {
 
   /// A value's contribution to the checksum. It reads both ends, which detects an incomplete value. It skips the
   /// middle, because reading that is the application's cost, not the engine's.
+  ///
+  /// In a store that is not warm, a mapped value costs a fault for each page. Skipping the middle would spare LMDB the
+  /// reads that the other engines do.
   @inline(__always)
   static func digest(_ value: UnsafeRawPointer, _ length: Int) -> UInt64 {
     guard length >= 8 else { return UInt64(truncatingIfNeeded: length) }
+    if _slowPath(length > pageBytes), touchesEveryPage { touch(value, length) }
     let first = value.loadUnaligned(as: UInt64.self)
     let last = value.loadUnaligned(fromByteOffset: length &- 8, as: UInt64.self)
     return first &+ (last &* 31) &+ UInt64(truncatingIfNeeded: length)
+  }
+
+  private static let pageBytes = 4096
+
+  @inline(never)
+  private static func touch(_ value: UnsafeRawPointer, _ length: Int) {
+    @inline(never) @_optimize(none) func keep(_: UInt8) {}
+    keep(stride(from: 0, to: length, by: pageBytes).reduce(0) { $0 &+ value.load(fromByteOffset: $1, as: UInt8.self) })
   }
 
   /// A scanned key's contribution to the checksum. It uses the last bytes, which differ between records.

@@ -14,6 +14,8 @@ extension ServerDriver {
     package var written: Int?
     /// The duration of the restart before the measurement.
     package var restart_ns: UInt64?
+    /// Set with a cold cache or a memory limit. It includes the reads of a cold start, but not those of a warm-up.
+    package var diskBytesRead: Int?
     /// Nil if pauses were not measured.
     package var pauses: [Pause]?
     /// Nil for a target.

@@ -134,7 +134,9 @@ package final class ServerDriver {
       }
     }
     for thread in clients { (thread.client.reservedPuts, thread.client.toleratesErrors) = (0, !load.events.isEmpty) }
+    let readBefore = load.isCold ? 0 : server.setup.server.memory == nil ? nil : server.footprint?.diskBytesRead
     var measurement = try observed(server) { try Self.drive(threads, server, load, seed: seed, $0) }
+    if let readBefore { measurement.diskBytesRead = server.footprint.map { max(0, $0.diskBytesRead - readBefore) } }
     // A local reader is the measured system itself, so it cannot limit that system.
     if !readers.isEmpty { measurement.isClientBound = false }
     inserted[server.label, default: 0] +=

@@ -37,7 +37,7 @@ package struct Analysis {
     let percentiles = Set(requested.isEmpty ? usual : requested).sorted { ($0.slower ?? 0) > ($1.slower ?? 0) }
     self.percentiles = percentiles
     let cpu: [Metric] = results.lines.contains(where: \.hasReplicas) ? [.cpu, .upstreamCPU, .replicaCPU] : [.cpu]
-    let figures: [Metric] = [.capacity, .rate] + percentiles + cpu + [.diskBytes, .memory, .size]
+    let figures: [Metric] = [.capacity, .rate] + percentiles + cpu + [.diskBytes, .diskReads, .memory, .size]
     self.figures = figures
     let found = resultsByLoad.map { loadResults in
       figures.compactMap { Ranking(loadResults, $0, limits, showsSaturation: $0 == percentiles[0]) }

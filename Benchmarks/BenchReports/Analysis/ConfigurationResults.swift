@@ -91,6 +91,8 @@ struct ConfigurationResults {
 
   var isFloor: Bool { lines.contains { $0.fields.text("server") == "floor" } }
 
+  var isSampled: Bool { lines.contains(where: \.isSampled) }
+
   var isClientBound: Bool { lines.contains { $0.fields.flag("client_bound") == true } }
 
   private func sum(_ field: String) -> Double { lines.reduce(0) { $0 + max(0, $1.fields.number(field) ?? 0) } }

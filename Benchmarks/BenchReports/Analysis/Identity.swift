@@ -73,7 +73,7 @@ extension ResultLine {
       .compactMapValues { $0 }
   }
 
-  fileprivate var conditions: [String: Any] { fields["conditions"] as? [String: Any] ?? [:] }
+  var conditions: [String: Any] { fields["conditions"] as? [String: Any] ?? [:] }
 
   /// A condition in words. Empty if it is not set, and nil if the line is too old to state it.
   fileprivate func condition(_ name: String) -> String? {

@@ -7,7 +7,7 @@ extension ResultLine {
   private static let mergedFields: Set = [
     "by_operation", "intervals", "requests_per_s", "p50_us", "p99_us", "p999_us", "server_cpu",
     "server_cpu_us_per_request", "upstream_cpu_us_per_request", "replica_cpu_us_per_request",
-    "disk_bytes_per_write", "rss_peak_bytes",
+    "disk_bytes_per_write", "disk_bytes_read_per_op", "rss_peak_bytes",
   ]
 
   /// Before 0.4.0, `ycsb` wrote a field for each operation.

@@ -47,6 +47,16 @@ package struct ResultLine {
 
   var hasReplicas: Bool { fields.number("replicas") ?? 0 > 0 }
 
+  /// Whether the measurement means to read from the disk.
+  var readsDisk: Bool { fields.text("cache") == "cold" || fields["memory"] != nil }
+
+  /// Whether the latencies cover only a sample of the operations.
+  var isSampled: Bool {
+    guard fields.text("suite") == "engine", conditions["timing"] == nil else { return false }
+    let test = fields.text("test").prefix { $0 != "+" }
+    return ReadTest.all.contains { $0.name == test && $0.isBrief }
+  }
+
   /// True for a server that the benchmark did not start.
   package var isTarget: Bool {
     fields["target"] is String || fields.text("config").hasPrefix("not started by this program")

@@ -20,7 +20,8 @@ extension Analysis {
     }
     if withRankings, first != nil {
       return rankingsText(after: lines) { other in
-        !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
+        other.figure != .diskReads
+          && !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
       }
     }
     var seen: Set<String> = []
@@ -70,13 +71,14 @@ extension Analysis {
     let few =
       value(.p99) != nil && results.series(.p99) == nil
       ? ["only " + counted(JSONLine.figure(results.samples), "sample")] : []
+    let sampled = results.isSampled && value(.p50) != nil ? ["sampled latencies"] : []
     return [
       .text("configuration", results.label), cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
-      cell("p99", .p99), cell("server CPU", .cpu),
+      cell("p99", .p99), cell("read/op", .diskReads), cell("server CPU", .cpu),
       .number("upstream CPU", results.lines[0].hasReplicas ? value(.upstreamCPU) : nil, Metric.cpu.text),
       .number("ns per transaction", transaction) { JSONLine.figure($0.rounded()) }, cell("size", .size),
       ResultTable.Cell(key: "ratio", shown: shown("ratio"), value: .number(nil)), .text("verdict", verdict),
-      .text("note", (results.caveats.filter { $0 != verdict } + few).joined(separator: ", ")),
+      .text("note", (results.caveats.filter { $0 != verdict } + sampled + few).joined(separator: ", ")),
     ]
   }
 }

@@ -115,12 +115,13 @@ extension Analysis {
 
   private func table(_ ranking: Ranking) -> ResultTable {
     var table = ResultTable(rows: rows(ranking))
-    table.hidden = ["load", "metric", "baseline", "repetitions"]
+    table.hidden = ["load", "metric", "baseline", "repetitions", "latencies"]
     table.hidden.formUnion(hasSeveralConfigurations ? [] : ["ratio"])
     let isMerged = ranking.places.allSatisfy(\.series.isMerged) && ranking.figure.isLatency
+    let isSampled = ranking.places.contains(where: \.participant.isSampled)
     table.headings = [
-      "value": isMerged ? "all requests" : ranking.figure.name,
-      "max": ranking.figure.isLatency ? "max" : "max latency",
+      "value": isMerged ? (isSampled ? "all samples" : "all requests") : ranking.figure.name,
+      "max": isSampled ? "sampled max" : ranking.figure.isLatency ? "max" : "max latency",
       "ratio": "vs " + (ranking.baseline?.label ?? "first"),
     ]
     return table
@@ -148,6 +149,7 @@ extension Analysis {
             separator: ", ")),
         .data("operation", participant?.lines.first?.operation.sanitized ?? ""),
         .number("machine_pause_share", pauseShare(of: participant?.lines ?? [])) { _ in "" },
+        .text("latencies", participant?.isSampled == true ? "sampled" : ""),
       ]
     }
   }
@@ -158,6 +160,7 @@ extension Ranking {
   /// a search are left to the page.
   fileprivate var isInSummary: Bool {
     let hasLatency = (load.target != nil || !load["operation"].isEmpty) && (figure == .p50 || figure == .p99)
-    return !load.isSearchStep && (hasLatency || figure.isRate || [.diskBytes, .replicaCPU, .size].contains(figure))
+    return !load.isSearchStep
+      && (hasLatency || figure.isRate || [.diskBytes, .diskReads, .replicaCPU, .size].contains(figure))
   }
 }

@@ -41,7 +41,31 @@ extension Analysis {
     let handicaps = results.lines.compactMap { line in
       (line.fields["handicap"] as? String).map { "\(line.label): \($0), which is slower." }
     }
-    return found.compactMap { $0 } + missingPercentiles + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
+    return found.compactMap { $0 } + coldWarnings + missingPercentiles
+      + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
+  }
+
+  private var coldWarnings: [String] {
+    let lines = results.lines.filter { $0.readsDisk && $0.fields.text("suite") == "engine" }
+    let lmdb = lines.filter { $0.program.hasPrefix("lmdb") }
+    let modes = Set(lmdb.map { $0.fields.text("config").contains("MDB_NORDAHEAD") })
+    // No disk responds within 15 µs.
+    let warmed = lines.filter {
+      $0.fields.text("test") == "get" && !$0.isSampled && Metric.p50.value($0.fields) ?? .infinity < 15_000
+    }.map(\.label.sanitized)
+    let found: [String?] = [
+      lines.contains(where: \.isSampled)
+        ? "Releases before 0.6.0 omit the first reads from their cold latencies, which are too low. Measure again."
+        : nil,
+      warmed.isEmpty
+        ? nil
+        : "Most gets of \(Set(warmed).sorted().joined(separator: ", ")) found a page that an earlier read had cached. "
+          + "A larger store or a higher 'thin' keeps the cache colder.",
+      modes.count == 1 && lmdb.count < lines.count
+        ? "LMDB's speed from disk depends on read-ahead. Measure it both ways, as with --with 'other=lmdb"
+          + (modes == [true] ? "'." : " MDB_NORDAHEAD'.") : nil,
+    ]
+    return found.compactMap { $0 }
   }
 
   /// Nil unless a result that depends on the disk was measured without one.
@@ -101,7 +125,7 @@ extension Analysis {
 extension ResultLine {
   /// Whether the measurement syncs writes, or means to read from the disk.
   fileprivate var dependsOnDisk: Bool {
-    if fields.text("cache") == "cold" || fields["memory"] != nil { return true }
+    if readsDisk { return true }
     let test = fields.text("test")
     let writes = ([self] + operationLines).contains {
       $0.operation == "put" || YCSBStep(rawValue: $0.operation)?.writes == true

@@ -29,8 +29,8 @@ package struct CompareCommand: ParsableCommand {
   @Option(help: "The significance level.") var alpha = 0.05
   @Option(
     help: """
-      Metrics to compare: rate, capacity, cpu, upstream-cpu, replica-cpu, disk (bytes per write), memory, size (of \
-      an engine's store) and any percentile, such as p99.9.
+      Metrics to compare: rate, capacity, cpu, upstream-cpu, replica-cpu, disk (bytes per write), disk-reads (bytes \
+      per operation), memory, size (of an engine's store) and any percentile, such as p99.9.
       """)
   var metrics = "rate,capacity,p50,p99,cpu"
   @Option(help: operationHelp) var operation: String?
@@ -49,7 +49,7 @@ package struct CompareCommand: ParsableCommand {
     }
     let figures = try Metric.list(
       metrics, "--metrics",
-      "rate, capacity, cpu, upstream-cpu, replica-cpu, disk, memory, size or a percentile such as p99.9"
+      "rate, capacity, cpu, upstream-cpu, replica-cpu, disk, disk-reads, memory, size or a percentile such as p99.9"
     ) { _ in true }
     return Comparison.Rules(figures: figures, threshold: percent / 100, alpha: alpha)
   }

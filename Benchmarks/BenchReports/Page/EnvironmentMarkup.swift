@@ -44,7 +44,13 @@ struct EnvironmentMarkup {
         analysis.rankings.contains { $0.figure == .diskBytes }
           ? "the device's counter, which includes the writes of all processes" : ""
       ),
-      ("Percentiles", "computed over all requests of all repetitions; shown only if ten requests were slower"),
+      ("Percentiles", "from the merged histograms of all repetitions; shown only if ten requests took longer"),
+      (
+        "Sampled latencies",
+        analysis.results.lines.contains(where: \.isSampled)
+          ? "the percentiles and the maximum cover every sixteenth block of reads; the rate covers the other blocks"
+          : ""
+      ),
       ("Median of reps", "the median of the per-repetition results; throughput and CPU time are such medians"),
       (
         "Range",

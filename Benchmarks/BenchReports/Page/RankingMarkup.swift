@@ -35,6 +35,7 @@ struct RankingMarkup {
       case .rate, .percentile, .maximum: "The \(figure.menuName) is \(value)."
       case .capacity: "The highest rate with \(load.latencyLimit?.title ?? "the latency within the limit") is \(value)."
       case .diskBytes: "The disk receives \(value) per write."
+      case .diskReads: "An operation reads \(value) from the disk."
       case .memory: "The peak of resident memory is \(value)."
       case .size: "The store takes \(value) on disk."
       case .cpu: "The server uses \(value) of CPU time per request."
@@ -85,7 +86,9 @@ func span(_ range: ClosedRange<Double>) -> String { "\(times(range.lowerBound).d
 extension ConfigurationResults {
   /// The notes below the configuration's name.
   var notesMarkup: String {
-    let parts = (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + caveats.map { "<mark>\($0)</mark>" }
+    let parts =
+      (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + (isSampled ? ["sampled latencies"] : [])
+      + caveats.map { "<mark>\($0)</mark>" }
     return parts.isEmpty ? "" : " <small class=\"note\">\(parts.joined(separator: ", "))</small>"
   }
 }
@@ -111,6 +114,7 @@ extension Metric {
     case .replicaCPU: "Replica CPU"
     case .capacity: "Capacity"
     case .diskBytes: "Disk/write"
+    case .diskReads: "Read/op"
     case .memory: "Peak memory"
     case .size: "Size"
     }
@@ -126,7 +130,7 @@ extension Metric {
     case .cpu: "server CPU time"
     case .upstreamCPU: "upstream CPU time"
     case .replicaCPU: "replica CPU time"
-    case .capacity, .diskBytes, .memory, .size: name
+    case .capacity, .diskBytes, .diskReads, .memory, .size: name
     }
   }
 }

@@ -14,9 +14,9 @@ package struct ReportCommand: ParsableCommand {
       it exceeds 5% and is statistically significant (p < 0.05) after correction for all comparisons in its table. \
       Only such a difference has a winner. Use 10 repetitions to detect small differences.
 
-      Percentiles are computed over all requests of all repetitions. A percentile is omitted if fewer than ten \
-      requests were slower, or if the server was saturated. It gets no verdict if pauses of the machine could \
-      explain it.
+      Percentiles are computed over all repetitions. They cover every request, except that an engine's warm gets are \
+      sampled. A percentile is omitted if fewer than ten requests were slower, or if the server was saturated. It \
+      gets no verdict if pauses of the machine could explain it.
       """)
 
   @Argument(help: "Result files, as written with --out.") var results: [String]

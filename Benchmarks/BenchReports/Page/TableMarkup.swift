@@ -149,7 +149,7 @@ extension Analysis {
     func ifMeasured(_ figures: Metric...) -> [Metric] {
       figures.filter { figure in rankings.contains { $0.figure == figure } }
     }
-    return ifMeasured(.capacity) + [.rate] + shown + [.maximum, .cpu]
-      + ifMeasured(.upstreamCPU, .replicaCPU, .diskBytes, .memory, .size)
+    return ifMeasured(.capacity) + [.rate] + shown + [.maximum]
+      + ifMeasured(.cpu, .upstreamCPU, .replicaCPU, .diskBytes, .diskReads, .memory, .size)
   }
 }

@@ -12,6 +12,10 @@ struct EngineCommand: ParsableCommand {
 
       \(EngineTests.help)
 
+      getfirst and getseq get each key once in a new process, in random order and in key order. With --cache cold or \
+      --memory, every read is timed, and the default engines include LMDB without read-ahead. `matrix cold` runs a \
+      selection of such reads.
+
       Engines: backend (Needletail), c (Needletail's C library), lmdb, lmdb-writemap, rocksdb and hash. hash is an \
       in-memory table that shows the upper limit for read tests. --with adds a named configuration of an engine:
         --with 'large=backend page-size=16384'
@@ -127,20 +131,24 @@ struct EngineCommand: ParsableCommand {
     return counts
   }
 
+  private var hasDefaultEngines: Bool { engines == nil && with.isEmpty }
+
   private func parsedEngines() throws -> [Setup<EngineName>] {
     let usual = EngineName.usual.filter { dataFile == nil || $0 != .lmdbWriteMap }
-    let all = try setups(engines, with, usual: processes == nil ? usual : [.backend, .lmdb], "engine")
+    var all = try setups(engines, with, usual: processes == nil ? usual : [.backend, .lmdb], "engine")
+    if hasDefaultEngines, memory != nil || list(cache ?? "").contains("cold") {
+      all.append(try Setup("lmdb-nordahead", .lmdb, ["MDB_NORDAHEAD"]))
+    }
     // The first configuration is the baseline.
     return all.filter { $0.label == "lmdb" } + all.filter { $0.label != "lmdb" }
   }
 
   func run() throws {
-    let isDefault = self.engines == nil && with.isEmpty
     let settings = Settings(flags: [
       "data-file": dataFile, "n": n.map { "\($0)" }, "shape": shape, "key-size": keySize, "value-size": valueSize,
       "cache": cache, "memory": memory,
     ])
-    let engines = try (isDefault ? parsedEngines().withoutMissingEngines() : parsedEngines()).flatMap {
+    let engines = try (hasDefaultEngines ? parsedEngines().withoutMissingEngines() : parsedEngines()).flatMap {
       try $0.variants(settings)
     }
     try engines.requireLibraries()

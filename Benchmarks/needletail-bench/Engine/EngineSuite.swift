@@ -79,6 +79,14 @@ final class EngineSuite {
 
   // MARK: Reads
 
+  private struct ReadOutcome {
+    /// One for each reader.
+    var parts: [BenchDrivers.Measurement] = []
+    var written: BackgroundWriter.Work?
+    /// It includes the reads of a cold open, but not those of a warm-up.
+    var diskBytes = 0
+  }
+
   func step(_ read: EngineRead) throws -> Step {
     let zipf = read.test.keys.popularity(n: n)
     let trials = try stores.filter { !(read.withWriter && $0.slot.isReadOnly) }.map { store in
@@ -90,54 +98,85 @@ final class EngineSuite {
     return Step(title: ([read.title] + details).joined(separator: ", "), repetitions: repetitions, trials: trials)
   }
 
+  /// Includes the reads of child processes that have exited.
+  private var diskBytesRead: Int { Footprint(of: getpid()).diskBytesRead }
+
   private func measure(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> Trial.Attempt {
     try loadAll()
-    let (setup, slot, readBefore) = (store.setup, store.slot, Footprint(of: getpid()).diskBytesRead)
-    var written: BackgroundWriter.Work?
+    let (slot, readBefore) = (store.slot, diskBytesRead)
+    var outcome = ReadOutcome()
     // Readers must find the same values in threads and in processes, with and without a writer.
-    var attempt = try observe(
-      store, work: "\(read.test.name) × \(read.threads), thin \(read.thin)", unit: read.test.unit
-    ) {
-      // A memory limit also evicts the store below, because a cached page counts against the cgroup that first read it.
-      let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
-      defer { withExtendedLifetime(group) {} }
-      try group?.join()
-      if read.reopens { try slot.reopen(adding: read.inProcesses ? setup.base.sharing?.writer ?? [] : []) }
-      try read.isCold || group != nil ? slot.evict() : slot.restore()
-      guard read.withWriter else { return try run(read, store, zipf) }
-      // Overwrites store the same value again, so they do not change the checksum.
-      let (parts, work) = try slot.withWriter(rate: read.commitRate) { try run(read, store, zipf) }
-      written = work
-      return parts
+    let work = "\(read.test.name) × \(read.threads), \(read.rounds(n: n)) rounds"
+    var attempt = try observe(store, work: work, unit: read.test.unit, poolsThreads: read.timesEveryRead(n: n)) {
+      outcome = try prepareAndRun(read, store, zipf)
+      return outcome.parts
     }
-    attempt.fields?.add("disk_bytes_read", Footprint(of: getpid()).diskBytesRead - readBefore)
-    if !read.inProcesses { attempt.fields?.add("file_pmd_mapped_bytes", slot.hugePageBytes) }
+    attempt.fields?.add("disk_bytes_read", diskBytesRead - readBefore)
+    if read.readsDisk {
+      let bytes = Double(outcome.diskBytes) / Double(outcome.parts.reduce(0) { $0 + $1.operations })
+      attempt.fields?.add("disk_bytes_read_per_op", figure: bytes)
+      attempt.text += "   \(Metric.diskReads.text(bytes)) read/op"
+    }
+    if !read.inProcesses, !read.test.getsEachKeyOnce {
+      attempt.fields?.add("file_pmd_mapped_bytes", slot.hugePageBytes)
+    }
     // The following tests expect a store that is not shared.
     if read.inProcesses { try slot.reopen(adding: []) }
-    guard let written else { return attempt }
+    guard let written = outcome.written else { return attempt }
     attempt.fields?.add("written_beside", Int(written.records))
     attempt.fields?.add("commits_per_s", figure: written.commitsPerSecond)
     attempt.text += "   \(readable(written.commitsPerSecond)) commits/s"
     return attempt
   }
 
-  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> [BenchDrivers.Measurement] {
+  private func prepareAndRun(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> ReadOutcome {
+    let (setup, slot) = (store.setup, store.slot)
+    let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
+    defer { withExtendedLifetime(group) {} }
+    try group?.join()
+    // A memory limit also evicts the store, because a cached page counts against the cgroup that first read it.
+    let evicts = read.isCold || group != nil
+    var readBefore = diskBytesRead
+    func run() throws -> ReadOutcome {
+      let parts = try self.run(read, store, zipf) {
+        if read.isLimited, read.warmsUp { readBefore = self.diskBytesRead }
+      }
+      return ReadOutcome(parts: parts, diskBytes: diskBytesRead - readBefore)
+    }
+    if read.test.getsEachKeyOnce { return try slot.whileClosed(evicts: evicts, run) }
+    if read.reopens { try slot.reopen(adding: read.inProcesses ? setup.base.sharing?.writer ?? [] : []) }
+    try evicts ? slot.evict() : slot.restore()
+    guard read.withWriter else { return try run() }
+    // Overwrites store the same value again, so they do not change the checksum.
+    let (outcome, work) = try slot.withWriter(rate: read.commitRate, run)
+    return ReadOutcome(parts: outcome.parts, written: work, diskBytes: outcome.diskBytes)
+  }
+
+  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?, whenWarm: @escaping () -> Void) throws
+    -> [BenchDrivers.Measurement]
+  {
     // The same seed for every engine and repetition.
     let (seed, setup) = (stableHash(read.test.name), store.setup)
-    guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf) {} }
+    if read.test.getsEachKeyOnce {
+      return try inProcesses([ReaderJob(setup, directory: store.directory, read: read, seed: seed)])
+    }
+    guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf, whenWarm: whenWarm) }
+    let one = EngineRead(test: read.test, threads: 1, thin: read.thin, reopens: true)
     return try inProcesses(
-      (0..<read.threads).map { index in
+      (0..<read.threads).map {
         ReaderJob(
-          label: setup.label, engine: setup.base, options: setup.words, directory: store.directory,
-          dataset: Record.dataset,
-          test: read.test.name, thin: read.thin, seed: ReadPlan.seed(seed, ofReader: index))
+          setup, adding: setup.base.sharing?.reader ?? [], directory: store.directory, read: one,
+          seed: ReadPlan.seed(seed, ofReader: $0))
       })
   }
 
   // MARK: Results
 
   private func fields(_ store: Store, test: String, unit: String, _ read: EngineRead? = nil) throws -> JSONLine {
-    let conditions = ["thin": read.map { "\($0.thin)" }, "reopened": read?.reopens == true ? "yes" : nil]
+    let conditions = [
+      "thin": read.map { "\($0.thin)" }, "reopened": read?.reopens == true ? "yes" : nil,
+      "timing": read?.timesEveryRead(n: n) == true ? "every read" : nil,
+    ]
     var line = try session.fields(suite: "engine", store.setup, conditions: conditions)
     line.add("test", test)
     line.addRecords()
@@ -154,16 +193,22 @@ final class EngineSuite {
   }
 
   /// `body` returns the measurement of each thread. All measurements of the same `work` must have one checksum.
-  private func observe(_ store: Store, work: String, unit: String, _ body: () throws -> [BenchDrivers.Measurement])
-    throws
-    -> Trial.Attempt
-  {
+  ///
+  /// `poolsThreads` derives the rate from the mean time of all operations. In a store that is not warm, a thread that
+  /// finds the pages which another has read would otherwise dominate the sum of the rates.
+  private func observe(
+    _ store: Store, work: String, unit: String, poolsThreads: Bool = false,
+    _ body: () throws -> [BenchDrivers.Measurement]
+  ) throws -> Trial.Attempt {
     // Reader processes belong to the measurement, so their CPU time does not count as a disturbance.
     let before = Usage(server: CPUTime.ofChildren())
     let parts = try body()
     let usage = Usage(server: CPUTime.ofChildren()).since(before)
     let latencies = parts.reduce(into: makeLatencies()) { $0.add($1.latencies) }
-    let (rate, checksum) = (parts.reduce(0) { $0 + $1.rate }, parts.reduce(0) { $0 &+ $1.checksum })
+    let (operations, time) = (parts.reduce(0) { $0 + $1.operations }, parts.reduce(0) { $0 + $1.nanoseconds })
+    let rate =
+      poolsThreads ? Double(parts.count) * Double(operations) * 1e9 / Double(time) : parts.reduce(0) { $0 + $1.rate }
+    let checksum = parts.reduce(0) { $0 &+ $1.checksum }
     try checksums.check(checksum, of: work, by: store.setup.label)
     var line = JSONLine()
     line.add("ops_per_s", figure: rate)

@@ -5,7 +5,7 @@ enum BuiltIn {
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
     ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
-    ("replica", replica), ("local", local), ("shapes", shapes),
+    ("replica", replica), ("local", local), ("shapes", shapes), ("cold", cold),
   ]
 
   private static let readPath = """
@@ -133,14 +133,37 @@ enum BuiltIn {
 
     """
 
+  private static let cold = """
+    name: cold
+    question: How fast are reads in a new process, and from a file that is not cached?
+    ask: {latency: p99}               # with read-ahead, the median get finds its page cached
+    records: {n: 500k}                # or --data-file
+    configurations:                   # read-ahead helps LMDB in some tests, and hurts it in others
+      lmdb:           {engine: lmdb}
+      lmdb-nordahead: {engine: lmdb, options: [MDB_NORDAHEAD]}
+      backend:        {engine: backend}
+      rocksdb:        {engine: rocksdb}
+    tests: [get, multiget, multiget256, scan100, full, getfirst, getseq]
+    loads:
+      # Few reads, because each leaves its pages in the cache.
+      - {tests: [get, multiget, multiget256, scan100, full], cache: cold, thin: 250}
+      - {tests: [getfirst, getseq], thin: 5}
+      - {tests: getfirst, cache: cold, records: {n: 200, value-size: 1MiB}}
+    repetitions: 5
+    budget: 270s
+
+    """
+
   private static let largerThanMemory = """
     name: larger-than-memory
     question: How fast are reads when the store does not fit in memory? Needs root.
     records: {n: 150k, value-size: 4KiB}
     configurations:                   # memory for a third of the values
-      lmdb:    {engine: lmdb, options: [MDB_NORDAHEAD], memory: 200MiB}
-      backend: {engine: backend, memory: 200MiB}
-    tests: [get, multiget, zipf, scan100]
+      lmdb:           {engine: lmdb, options: [MDB_NORDAHEAD], memory: 200MiB}
+      lmdb-readahead: {engine: lmdb, memory: 200MiB}
+      backend:        {engine: backend, memory: 200MiB}
+      rocksdb:        {engine: rocksdb, memory: 200MiB}
+    tests: [get, multiget, multiget256, zipf, scan100, scan10k]
     loads:
       - {threads: 1, cache: cold, thin: 10}
     repetitions: 3

@@ -7,15 +7,16 @@ struct EngineMatrix: Suite {
   var matrix: Matrix
   let engines: [Setup<EngineName>]
 
-  private var reads: [EngineRead] {
+  private func reads(of dataset: Dataset) -> [EngineRead] {
     let reopens = matrix.loads.contains(where: \.inProcesses)
+    let isLimited = engines.contains { $0.server.memory != nil }
     return ReadTest.all.filter { matrix.tests.contains($0.name) }.flatMap { test in
-      matrix.loads.flatMap { load in
+      matrix.loads.filter { $0.runs(test.name) && matrix.datasets(of: $0).contains(dataset) }.flatMap { load in
         load.threads.flatMap { threads in
           load.isCold.map {
             EngineRead(
               test: test, threads: threads, withWriter: load.withWriter, isCold: $0, thin: load.thin,
-              inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens)
+              inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens, isLimited: isLimited)
           }
         }
       }
@@ -24,16 +25,17 @@ struct EngineMatrix: Suite {
 
   private var writes: [WriteTest] { WriteTest.all.filter { matrix.tests.contains($0.name) } }
 
-  private func seconds(n: UInt64) -> Double {
+  private func seconds(_ dataset: Dataset, n: UInt64) -> Double {
     Double(matrix.repetitions * engines.count)
-      * (reads.map { $0.seconds(n) } + writes.map { $0.duration(n) }).reduce(0, +)
+      * (reads(of: dataset).map { $0.seconds(n) } + writes.map { $0.duration(n) }).reduce(0, +)
   }
 
   var plan: MatrixPlan {
-    let seconds = matrix.datasets.reduce(0) { $0 + self.seconds(n: $1.count) }
+    let seconds = matrix.datasets.reduce(0) { $0 + self.seconds($1, n: $1.count) }
     var plan = MatrixPlan(seconds: seconds, configurations: engines.map(\.engineSummary), datasets: matrix.datasets)
-    for title in writes.map(\.name) + reads.map(\.title) {
-      plan.add(title, measurements: matrix.repetitions * engines.count * matrix.datasets.count)
+    let titles = matrix.datasets.flatMap { writes.map(\.name) + reads(of: $0).map(\.title) }
+    for (i, title) in titles.enumerated() where titles.firstIndex(of: title) == i {
+      plan.add(title, measurements: matrix.repetitions * engines.count * titles.count { $0 == title })
     }
     return plan
   }
@@ -43,11 +45,11 @@ struct EngineMatrix: Suite {
   func measure(_ dataset: Dataset, _ session: Session) throws {
     try session.use(engines.limitingKeys(of: dataset))
     // The plan cannot know the number of records in a file.
-    session.pace.expect(seconds(n: Record.count) - seconds(n: dataset.count))
+    session.pace.expect(seconds(dataset, n: Record.count) - seconds(dataset, n: dataset.count))
     let suite = try EngineSuite(engines, session, matrix.repetitions, details: dataset.details(among: matrix.datasets))
     defer { suite.close() }
     let (loads, overwrites) = (writes.filter { $0.store != .loaded }, writes.filter { $0.store == .loaded })
-    try session.run(loads.map(suite.step) + reads.map(suite.step) + overwrites.map(suite.step))
+    try session.run(loads.map(suite.step) + reads(of: dataset).map(suite.step) + overwrites.map(suite.step))
   }
 }
 

@@ -1,6 +1,7 @@
 // Combinations of settings that cannot be measured. They are rejected before anything starts.
 import BenchDrivers
 import BenchReports
+import Glibc
 
 extension Matrix {
   private static let intervalsMax = 10_000.0
@@ -67,12 +68,12 @@ extension Matrix {
     let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
     if loads.contains(where: \.inProcesses) {
       try require(!evicts && !hasYCSBWorkloads, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
-      try require(records.source != .file("-"), "reader processes read the data file again, so it cannot be a pipe")
       for setup in engines {
         try require(
           setup.base.sharing != nil, "'\(setup.label)' has no reader processes: use backend, lmdb or lmdb-writemap")
       }
     }
+    for test in ReadTest.all where tests.contains(test.name) { try check(test) }
     guard !hasYCSBWorkloads else {
       try require(
         tests.allSatisfy(YCSBMatrix.testNames.contains), "YCSB workloads on engines need a matrix of their own")
@@ -90,6 +91,21 @@ extension Matrix {
     try require(
       !isLimited || tests.allSatisfy(EngineTests.isRead),
       "an engine's 'memory' supports only read tests: name them in 'tests'")
+  }
+
+  private func check(_ test: ReadTest) throws {
+    let loads = loads.filter { $0.runs(test.name) }
+    try require(!loads.isEmpty, "no load runs the test \(test.name): add it to the 'tests' of a load")
+    for load in loads where load.inProcesses || test.getsEachKeyOnce {
+      try require(
+        !test.getsEachKeyOnce || !load.inProcesses && !load.withWriter,
+        "\(test.name) has the store to itself in a new process, so it takes no 'processes' or 'writer'")
+      guard case .file(let path) = (load.records ?? records).source else { continue }
+      var status = stat()
+      try require(
+        !["-", "/dev/stdin"].contains(path) && (stat(path, &status) != 0 || status.st_mode & S_IFMT != S_IFIFO),
+        "the reader processes of \(test.name) read the data file again, so it cannot be a pipe: save it to a file")
+    }
   }
 
   private func checkScenarios() throws {

@@ -58,6 +58,10 @@ struct Matrix {
     var threads = [1]
     /// Divides the operation count of an engine's read tests.
     var thin = 1
+    /// Selects among the matrix's read tests of engines. Nil selects all.
+    var tests: [String]?
+    /// Replaces the matrix's records, for engines.
+    var records: Records?
     var withWriter = false
     /// Each combination of background loads is measured.
     var backgrounds: [[BackgroundLoad]] = [[]]
@@ -78,6 +82,8 @@ struct Matrix {
     /// The load's line in the matrix file.
     var line: Int?
 
+    func runs(_ test: String) -> Bool { tests?.contains(test) ?? true }
+
     var hasAutoRates: Bool { isOpen && rates == nil }
     var background: [BackgroundLoad] { backgrounds.joined().filter { $0.rate > 0 } }
   }
@@ -95,7 +101,16 @@ struct Matrix {
     }
   }
 
+  /// The datasets of all loads that have a test to run.
   var datasets: [Dataset] {
+    let used = loads.filter { tests.contains(where: $0.runs) }
+    return used.dropFirst().reduce(datasets(of: used.first)) { all, load in
+      all + datasets(of: load).filter { !all.contains($0) }
+    }
+  }
+
+  func datasets(of load: Load?) -> [Dataset] {
+    let records = load?.records ?? records
     let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
     let shapes = records.shapes ?? [workloadFile != nil || servers.isEmpty && hasYCSBWorkloads ? .ycsb : .pods]
     var all = [Dataset(prefix: prefix, source: records.source)]

@@ -27,15 +27,20 @@ extension Matrix {
     }
     repetitions = try top.value("repetitions", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? repetitions
     budget = try top.value("budget", "a duration such as 90s, 20m or 2h", parseSeconds)
-    if let entry = top["records"] {
-      let names = ["n", "shape", "key-size", "value-size", "prefix", "data-file", "existing"]
-      let records = try top.nested(entry.node, line: entry.line, "'records'", names)
-      try readRecords(records)
-      self.warnings += try records.finish(recordsContext)
-    }
+    records = try nestedRecords(top) ?? records
     try readWorkloads(top)
     try readLoads(top)
     self.warnings += try top.finish(servers.isEmpty ? "for engines" : "together with the other settings")
+  }
+
+  private mutating func nestedRecords(_ parent: Settings) throws -> Records? {
+    guard let entry = parent["records"] else { return nil }
+    let names = ["n", "shape", "key-size", "value-size", "prefix", "data-file", "existing"]
+    let settings = try parent.nested(entry.node, line: entry.line, "'records'", names)
+    var blank = Matrix(name: name, subject: subject)
+    try blank.readRecords(settings)
+    warnings += try settings.finish(blank.recordsContext)
+    return blank.records
   }
 
   private mutating func readAsk(_ settings: Settings) throws {
@@ -128,12 +133,14 @@ extension Matrix {
       guard servers.isEmpty else {
         return try Self.serverLoad(top.nested(node, line: line, "a load", names), line: line)
       }
-      let engineNames = ["threads", "processes", "writer", "commit-rate", "cache", "thin"]
-      return try Self.engineLoad(top.nested(node, line: line, "a load of engines", engineNames))
+      let engineNames =
+        ["threads", "processes", "writer", "commit-rate", "cache", "thin"]
+        + (hasYCSBWorkloads ? [] : ["tests", "records"])
+      return try engineLoad(top.nested(node, line: line, "a load of engines", engineNames))
     }
   }
 
-  private static func engineLoad(_ settings: Settings) throws -> Load {
+  private mutating func engineLoad(_ settings: Settings) throws -> Load {
     var load = Load(withWriter: try settings.boolean("writer") ?? false, inProcesses: settings.has("processes"))
     if load.inProcesses, settings.has("threads") {
       throw settings.error("processes", "cannot be combined with 'threads'")
@@ -144,6 +151,10 @@ extension Matrix {
     load.commitRate = rate ?? (load.inProcesses && load.withWriter ? BackgroundWriter.defaultRate : nil)
     load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
     try load.readCache(settings)
+    let reads = tests.filter(EngineTests.isRead)
+    let expected = "some of the matrix's read tests (\(reads.joined(separator: ", ")))"
+    load.tests = try settings.values("tests", expected) { reads.contains($0) ? $0 : nil }
+    load.records = try nestedRecords(settings)
     return load
   }
 

@@ -37,9 +37,10 @@ extension ServerSuite {
     line.add("client_bound", measurement.isClientBound)
     line.add("foreign_cpu", figure: measurement.usage.foreign)
     if let written = measurement.written { line.add("written_beside", written) }
-    if let footprint = server.footprint {
-      line.add(memory: footprint)
-      if load.isCold { line.add("disk_bytes_read", footprint.diskBytesRead) }
+    if let footprint = server.footprint { line.add(memory: footprint) }
+    if let bytes = measurement.diskBytesRead {
+      line.add("disk_bytes_read", bytes)
+      line.add("disk_bytes_read_per_op", figure: Double(bytes) / Double(measurement.result.requests))
     }
     if let restart = measurement.restart_ns { line.add("restart_ms", figure: Double(restart) / 1e6) }
     line.add("config", configuration(server))

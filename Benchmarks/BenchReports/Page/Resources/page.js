@@ -82,7 +82,7 @@ function percentiles() {
   const found = data.charts.percentiles.find(some => some.load === loadIndex()), figure = section.querySelector('figure')
   const lines = found?.lines.filter(line => isShown(line.configuration)) ?? []
   section.querySelector('.sub').textContent = lines.length
-    ? `${data.loads[found.load].name}. All requests of all repetitions; a curve ends where fewer than ten requests were slower.${found.late.length ? ' The dashed line is the client’s own delay, which every latency includes.' : ''}`
+    ? `${data.loads[found.load].name}. The repetitions are merged; a curve ends where fewer than ten requests were slower.${found.late.length ? ' The dashed line is the client’s own delay, which every latency includes.' : ''}`
     : 'The results have no histograms, or every configuration was saturated.'
   section.querySelector('.read').textContent = figure.innerHTML = ''
   if (!lines.length) return
