@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 
 import pytest
 from benchrun import Bench, Row
+from browser import Browser, program
 from report import histogram
 
 SCHEMA_3 = {"members": 1, "tls": False, "auth": False, "endpoint": "leader", "reads": "linearizable", "key_bytes": 24, "value_bytes": 256,
@@ -124,9 +125,44 @@ def test_errors_and_client_bound_results_are_marked(bench: Bench) -> None:
     ({"key_bytes": 64}, "64-byte keys"), ({"limit": 500}, "limit 500"), ({"distribution": "zipfian"}, "zipfian"),
     ({"client_threads": 2}, "2 client threads"), ({"cache": "cold"}, "cold cache"), ({"data": "existing", "value_bytes": None}, "existing data"),
     ({"event_list": "kill-leader@10s"}, "kill-leader@10s")])
-def test_load_axes_are_named_when_they_vary(bench: Bench, axis: Row, name: str) -> None:
-    assert name in bench.report(steady(1e5) + steady(1e5, **axis))
-    assert name not in bench.report(steady(1e5, **axis))
+def test_load_axes_are_named_in_the_heading_unless_they_vary(bench: Bench, axis: Row, name: str) -> None:
+    for lines, places in ((steady(1e5) + steady(1e5, **axis), [False, True]), (steady(1e5, **axis), [True, False])):
+        assert [name in part for part in bench.report(lines).split("\n", 1)] == places
+
+
+def test_every_output_states_the_shared_conditions(bench: Bench) -> None:
+    lines = steady(1e5, n=999, data="file", data_file="my.dump", cache="cold", tls=True, members=3, memory=1 << 30)
+    runs = [bench.analyze(command, *files, options=f"--format {form}")
+            for command, files in (("report", [lines]), ("compare", [lines, lines])) for form in ("text", "markdown", "csv", "json")]
+    bench.report(lines, "--out page.html --svg page.svg")
+    for text in [run.stdout + run.stderr for run in runs] + [path.read_text() for path in bench.directory.glob("page.*")]:
+        assert "999 records, from the file my.dump, 24-byte keys, 256-byte values on average, cold cache, 3 members, TLS, 1 GiB of memory" in text
+    assert "! The data file has only 999 records" in runs[0].stdout
+    assert "only" not in bench.report(steady(1e5, data="file"))
+
+
+def test_the_heading_has_what_only_one_kind_of_loop_shares(bench: Bench) -> None:
+    text = bench.report(steady(1e5, cache="cold") + steady(1e5, loop="closed", target_per_s=None))
+    assert text.splitlines()[0].endswith("; open loop with cold cache")
+
+
+def test_sampled_latencies_are_marked(bench: Bench) -> None:
+    old = bench.report(steady(1e5, suite="engine", cache="cold"))
+    assert "all samples" in old and "sampled max" in old and "omit the first reads" in old
+    assert not re.search("sample|omit", bench.report(steady(1e5, suite="engine", cache="cold", conditions={"timing": "every read"})))
+
+
+@pytest.mark.skipif(not program(), reason="chromium is not installed")
+@pytest.mark.parametrize(("rate", "headline", "verdict"), [(1_500_000, "No winner", "too close to call"), (100_000, "a", "slower, sure")])
+def test_the_page_has_one_verdict_and_separate_axis_labels(bench: Bench, rate: int, headline: str, verdict: str) -> None:
+    closed = {"loop": "closed", "target_per_s": None}
+    bench.report(steady(1e5, label="a", ops_per_s=1_500_000, **closed) + steady(1e5, label="b", ops_per_s=rate, **closed), "--out page.html")
+    with Browser(program()) as browser:
+        browser.open((bench.directory / "page.html").as_uri(), 1280)
+        texts = browser.run("['.win', '.rank .r1 .vd', '#all .r1 .versus:not(.n)'].map(part => document.querySelector(part).textContent)")
+        edges = browser.run("[...document.querySelectorAll('.rank .top span')].map(s => s.getBoundingClientRect()).flatMap(r => [r.left, r.right])")
+    assert texts == [headline, verdict, verdict]
+    assert len(edges) >= 4 and edges == sorted(edges)
 
 
 @pytest.mark.parametrize("command", ["report", "compare"])

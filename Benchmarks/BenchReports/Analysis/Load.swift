@@ -82,53 +82,56 @@ package struct Load: Hashable, Comparable {
   /// The suite, loop and test.
   package var what: String { self["suite"] + " " + self["loop"] + " " + self["test"] }
 
-  fileprivate var family: String { self["suite"] + " " + self["loop"] }
+  var family: String { self["suite"] + " " + self["loop"] }
 
   fileprivate func differing(from other: Load) -> [String] {
     Self.fields.indices.filter { values[$0] != other.values[$0] }.map { Self.fields[$0] }
   }
 
+  /// A field in words, such as `cold cache`. Empty if the load lacks it.
+  func phrase(_ field: String) -> String {
+    let value = self[field]
+    if value.isEmpty { return "" }
+    return switch field {
+    case "threads": counted(value, self["test"].contains("+processes") ? "reader" : "thread")
+    case "watchers": counted(value, "watcher")
+    case "connections": counted(value, "connection") + (["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])")
+    case "window": "window " + value
+    case "n": counted(value, "record")
+    case "key_bytes": grouped(value) + "-byte keys"
+    case "value_bytes": grouped(value) + "-byte values"
+    case "value_sizes": "sizes " + value
+    case "limit": "limit " + grouped(value)
+    case "client_threads": counted(value, "client thread")
+    case "cache", "data": value + " " + field
+    case "commit_rate": grouped(value) + " commits/s"
+    case "memory_limit": readable(Double(value) ?? 0) + "B of memory"
+    case "restart": "restarted"
+    case "beside_list": "beside " + background.map(\.title).joined(separator: " and ")
+    case "host": "on " + value
+    default: value
+    }
+  }
+
   /// A title such as `40,000 reads/s`, followed by the fields that `isNamed` selects.
   fileprivate func name(varyingInShape: Set<String>, _ isNamed: (String) -> Bool) -> String {
-    func part(_ field: String, always: Bool = false, _ text: (String) -> String) -> String? {
-      self[field].isEmpty || !(always || isNamed(field)) ? nil : text(self[field])
-    }
+    func part(_ field: String, always: Bool = false) -> String { always || isNamed(field) ? phrase(field) : "" }
     // A named shape implies its usual sizes.
     let implied = isNamed("shape") ? impliedSizes(shape: self["shape"]) : [:]
     let hasTable = RecordShape(rawValue: self["shape"]).map { !Dataset(shape: $0).hasComputedKeys } ?? false
-    func size(_ field: String, _ things: String) -> String? {
+    func size(_ field: String) -> String {
       Int(self[field]) == implied[field] || isNamed("shape") && hasTable && !varyingInShape.contains(field)
-        ? nil : part(field) { grouped($0) + "-byte " + things }
+        ? "" : part(field)
     }
-    let depth = ["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])"
-    let parts: [String?] = [
-      title,
-      part("threads") { counted($0, self["test"].contains("+processes") ? "reader" : "thread") },
-      part("watchers", always: true) { counted($0, "watcher") },
-      part("connections", always: target == nil && !isSearch && self["watchers"].isEmpty || isNamed("depth")) {
-        counted($0, "connection") + depth
-      },
-      part("window") { "window \($0)" },
-      self["data"] == "file" ? nil : part("shape") { $0 },
-      part("n") { grouped($0) + " records" },
-      size("key_bytes", "keys"),
-      size("value_bytes", "values"),
-      part("value_sizes") { "sizes " + $0 },
-      part("inputs", always: true) { $0 },
-      part("limit") { "limit " + grouped($0) },
-      part("distribution") { $0 },
-      part("client_threads") { counted($0, "client thread") },
-      part("cache") { $0 + " cache" },
-      part("data") { $0 + " data" },
-      part("event_list") { $0 },
-      part("commit_rate", always: true) { grouped($0) + " commits/s" },
-      part("memory_limit") { readable(Double($0) ?? 0) + "B of memory" },
-      part("restart") { _ in "restarted" },
-      part("beside_list", always: true) { _ in "beside " + background.map(\.title).joined(separator: " and ") },
-      isSearchStep ? "search step" : latencyLimit?.title,
-      part("host") { "on " + $0 },
+    let parts: [String] = [
+      title, part("threads"), phrase("watchers"),
+      part("connections", always: target == nil && !isSearch && self["watchers"].isEmpty || isNamed("depth")),
+      part("window"), self["data"] == "file" ? "" : part("shape"), part("n"), size("key_bytes"), size("value_bytes"),
+      part("value_sizes"), phrase("inputs"), part("limit"), part("distribution"), part("client_threads"), part("cache"),
+      part("data"), part("event_list"), phrase("commit_rate"), part("memory_limit"), part("restart"),
+      phrase("beside_list"), isSearchStep ? "search step" : latencyLimit?.title ?? "", part("host"),
     ]
-    return parts.compactMap { $0 }.joined(separator: ", ").sanitized
+    return parts.filter { !$0.isEmpty }.joined(separator: ", ").sanitized
       + (operationName.isEmpty ? "" : ": " + operationName)
   }
 

@@ -43,15 +43,18 @@ struct ResultTable {
   var hidden: Set<String> = []
   var headings: [String: String] = [:]
 
-  /// CSV has no place for notes, so they go to standard error.
-  func write(_ format: Format, notes: [String]) {
+  /// CSV has no place for the heading and the notes, so they go to standard error.
+  func write(_ format: Format, heading: String, notes: [String]) {
     switch format {
-    case .text: print((aligned + notes).joined(separator: "\n"))
-    case .markdown: print((markdown + notes.map { "\n" + Self.markdown($0) }).joined(separator: "\n"))
-    case .json: print("{\"results\":[\n\(json)\n],\"notes\":[\(notes.map(JSONLine.quoted).joined(separator: ","))]}")
+    case .text: print(([heading] + aligned + notes).joined(separator: "\n"))
+    case .markdown:
+      print(([Self.markdown(heading), ""] + markdown + notes.map { "\n" + Self.markdown($0) }).joined(separator: "\n"))
+    case .json:
+      let list = notes.map(JSONLine.quoted).joined(separator: ",")
+      print("{\"results\":[\n\(json)\n],\"notes\":[\(list)],\"heading\":\(JSONLine.quoted(heading))}")
     case .csv:
       print(csv)
-      FileHandle.standardError.write(Data(notes.map { $0 + "\n" }.joined().utf8))
+      printToStderr(([heading] + notes).joined(separator: "\n"))
     }
   }
 

@@ -14,7 +14,7 @@ extension Analysis {
     var table = ResultTable(rows: blocks.flatMap { $0 })
     table.hidden = configurations.count > 1 ? [] : ["ratio"]
     var rows = table.aligned.map { "  " + $0 }[...]
-    var lines = judged.isEmpty ? [] : [heading + records, "", rows.removeFirst()]
+    var lines = judged.isEmpty ? [] : [heading, "", rows.removeFirst()]
     for ((load, ranking), block) in zip(judged, blocks) {
       lines += [title(load, ranking)] + block.map { _ in rows.removeFirst() }
     }
@@ -24,10 +24,7 @@ extension Analysis {
           && !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
       }
     }
-    var seen: Set<String> = []
-    let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).filter {
-      seen.insert($0).inserted
-    }
+    let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).distinct
     return (lines + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
   }
 
@@ -36,12 +33,6 @@ extension Analysis {
     let main = [.capacity, .rate, asked, .p50].lazy.compactMap { $0.flatMap { ranking(results.load, $0) } }.first
     guard main != nil || results.participants.contains(where: { $0.latencies != nil }) else { return [] }
     return [(results, main)] + (ranking(results.load, .size).map { [(results, $0)] } ?? [])
-  }
-
-  /// The number of records, if the names of the loads omit it.
-  private var records: String {
-    let counts = Set(resultsByLoad.map { $0.load["n"] })
-    return counts.count == 1 && counts != [""] ? ", " + counted(counts.joined(), "record") : ""
   }
 
   private func title(_ results: LoadResults, _ ranking: Ranking?) -> String {

@@ -72,21 +72,6 @@ extension Analysis {
     return open.max { ($0.load.target ?? 0) < ($1.load.target ?? 0) }
   }
 
-  /// `read-path, 12 repetitions, 6e32267, AMD EPYC, 2 cores`
-  var heading: String {
-    let runs = results.order.compactMap { results.runs[$0] }
-    func all(_ property: (Run) -> String) -> [String] {
-      var seen: Set<String> = [""]
-      return runs.map(property).filter { seen.insert($0).inserted }
-    }
-    let titles = all { ($0.fields["matrix"] as? String) ?? $0.fields.text("suite") }
-    let commits = all { String($0.fields.text("commit").prefix(7)) }.filter { $0 != "unknown" }
-    let counts = measurements.flatMap { $0.participants.map(\.lines.count) }
-    let (least, most) = (counts.min() ?? 0, counts.max() ?? 0)
-    let repetitions = (least == most ? "" : "\(least) to ") + "\(most) repetition" + (most == 1 ? "" : "s")
-    return (titles + [repetitions] + commits + all(\.machine)).joined(separator: ", ").sanitized
-  }
-
   /// `40,000 reads/s, median: needletail, 946 µs. Statistically significant.`
   private func sentence(_ ranking: Ranking) -> String {
     func value(_ place: Ranking.Entry) -> String { ranking.figure.text(place.series.value) }

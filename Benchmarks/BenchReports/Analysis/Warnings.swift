@@ -22,6 +22,10 @@ extension Analysis {
       results.lines.first { $0.fields["skipped_records"] != nil }.map {
         Self.skipWarning($0.fields.text("skipped_records"), $0.fields.text("key_bytes_max")).sanitized
       },
+      results.lines.first { $0.fields.text("data") == "file" && $0.fields.number("n") ?? .infinity < 1_000 }.map {
+        "The data file has only \(counted($0.fields.text("n").sanitized, "record")). Results need 1,000 or many more to be "
+          + "typical of a real store."
+      },
       affected { $0.misses > 0 }.map { "Requests did not find their keys, and misses are faster than hits: \($0)." },
       affected { $0.errors > 0 }.map { "Requests failed: \($0)." },
       affected(\.isClientBound).map { "The client was the bottleneck: \($0). Raise client-threads." },

@@ -78,7 +78,11 @@ package struct CompareCommand: ParsableCommand {
       FileHandle.standardError.write(Data("Error: \(error)\n".utf8))
       throw ExitCode(2)
     }
-    if format == .text { print(comparison.text) } else { comparison.table.write(format, notes: comparison.notes) }
+    if format == .text {
+      print(comparison.text)
+    } else {
+      comparison.table.write(format, heading: comparison.heading, notes: comparison.notes)
+    }
     if comparison.code != 0 { throw ExitCode(comparison.code) }
   }
 }

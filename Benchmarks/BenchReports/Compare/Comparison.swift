@@ -26,6 +26,7 @@ struct Comparison {
   }
 
   private static let rowsMax = 20
+  let heading: String
   private let rows: [Row]
   /// The reason why no verdict is possible, if there is one.
   private let noVerdictReason: String?
@@ -44,6 +45,7 @@ struct Comparison {
     if old.hosts != new.hosts {
       throw BenchError("the files come from different machines: measure both runs on one machine")
     }
+    heading = sharedConditions(of: shared.flatMap { [old.participants[$0], new.participants[$0]].compactMap { $0 } })
     let names = LoadNames(shared.map(\.load))
     let tests = Dictionary(grouping: shared) { cell in
       var test = cell
@@ -165,7 +167,7 @@ struct Comparison {
     // A large change that is not significant is listed too: it may be a stall.
     let listed = rows.filter { $0.verdict != .unclear }
     let more = listed.count > Self.rowsMax ? ["and \(listed.count - Self.rowsMax) more"] : []
-    return (listed.prefix(Self.rowsMax).map(\.text) + more + notes).joined(separator: "\n")
+    return ([heading] + listed.prefix(Self.rowsMax).map(\.text) + more + notes).joined(separator: "\n")
   }
 
   var notes: [String] {

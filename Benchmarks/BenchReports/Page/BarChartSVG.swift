@@ -31,11 +31,22 @@ struct BarChartSVG {
 
   /// A character is about 7 pixels wide.
   private var labelWidth: Int { max(135, 20 + 7 * (rankings.flatMap(\.places).map(\.label.count).max() ?? 0)) }
-  private var panelWidth: Int { max(labelWidth + 335, 24 + 7 * analysis.heading.count) }
+  private var panelWidth: Int { max(labelWidth + 335, 24 + 7 * analysis.title.count) }
+
+  /// The heading, in lines that fit the picture.
+  private var caption: [String] {
+    analysis.conditions.split(separator: " ").reduce(into: [analysis.title, ""]) { lines, word in
+      if 24 + 7 * (lines[lines.count - 1].count + word.count) > panelWidth { lines.append("") }
+      lines[lines.count - 1] += word + " "
+    }
+  }
 
   var text: String {
     let height = (analysis.configurations.count + 2) * Self.rowHeight
-    let size = (panelWidth, rankings.count * height + Self.rowHeight)
+    let size = (panelWidth, rankings.count * height + caption.count * Self.rowHeight)
+    let lines = caption.enumerated().map {
+      "<text x=\"12\" y=\"\(rankings.count * height + $0 * Self.rowHeight + 12)\">\($1.markup)</text>"
+    }
     let panels = rankings.enumerated().map { i, ranking in
       "<g transform=\"translate(0 \(i * height))\">\n\(panel(ranking))\n</g>"
     }
@@ -44,8 +55,7 @@ struct BarChartSVG {
       <title>\(analysis.heading.markup)</title>
       <style>\(Self.style)</style>
       <rect class="page" width="100%" height="100%"/>
-      \(panels.joined(separator: "\n"))
-      <text x="12" y="\(size.1 - 10)">\(analysis.heading.markup)</text>
+      \((panels + lines).joined(separator: "\n"))
       </svg>
 
       """

@@ -56,7 +56,7 @@ struct EngineMarkup {
   }
 
   private func panel(_ title: String, _ rows: [Row]) -> String {
-    let hasOneTest = Set(rows.map { $0.ranking.load["test"] }).count == 1 && rows.count > 1
+    let hasOneTest = Set(rows.map { $0.ranking.load["test"] }).count == 1 && (rows.count > 1 || title != "speed")
     let groups = rows.map { ranking, bars in
       let name = String(analysis.names[ranking.load].trimmingPrefix(hasOneTest ? ranking.load["test"] + ", " : ""))
       return "<tr><th scope=\"row\">\(name.markup)</th><td>\(bars.map(bar).joined())</td></tr>"

@@ -7,13 +7,9 @@ struct EnvironmentMarkup {
   var text: String {
     let runs = analysis.results.order.compactMap { analysis.results.runs[$0] }
     func all(_ property: (Run) -> String) -> String {
-      var seen: Set<String> = []
-      let some = runs.map(property).filter { !$0.isEmpty && seen.insert($0).inserted }
+      let some = runs.map(property).distinct
       return some.prefix(20).joined(separator: "; ") + (some.count > 20 ? "; and \(some.count - 20) more" : "")
     }
-    let configured = Set(
-      analysis.resultsByLoad.flatMap(\.participants).map { $0.label + ": " + Self.settings($0.lines[0]) }
-    ).filter { !$0.hasSuffix(": ") }
     let facts = [
       ("Machine", all(\.machine)),
       (
@@ -34,8 +30,6 @@ struct EnvironmentMarkup {
           ["commit", "build", "compiler"].map { run.fields.text($0) }.filter { !$0.isEmpty }.joined(separator: ", ")
         }
       ),
-      ("Binaries", all { Self.programs($0) }),
-      ("Configurations", configured.count > 20 ? "" : configured.sorted().joined(separator: " | ")),
       ("Date", all { $0.fields.text("date").replacing("T", with: " ").replacing("Z", with: " UTC") }),
       ("Command", all { run in run.fields["args"] == nil ? "" : "needletail-bench " + run.fields.text("args") }),
       ("Pauses of the machine", analysis.pauseShares),
@@ -59,19 +53,25 @@ struct EnvironmentMarkup {
       ("Sure", "statistically significant: a difference above 5 %, with p < 0.05 after Holm's correction"),
       ("Baseline", "the first configuration that has a result; ratios, ranges and verdicts refer to it"),
     ]
-    return facts.filter { !$0.1.isEmpty }.map { "<dt>\($0.0)</dt><dd>\($0.1.sanitized.markup)</dd>" }.joined()
+    return (configurations + facts).filter { !$0.1.isEmpty }.map {
+      "<dt>\($0.0.markup)</dt><dd>\($0.1.sanitized.markup)</dd>"
+    }.joined()
   }
 
-  /// An engine's `config` includes its options.
-  private static func settings(_ line: ResultLine) -> String {
-    let flags = line.fields["server"] == nil ? "" : line.fields.text("flags")
-    let config = flags.isEmpty ? line.fields.text("config") : flags + ", otherwise " + line.fields.text("config")
-    return [config, line.fields.text("filesystem")].filter { !$0.isEmpty }.joined(separator: "; ")
+  /// What all configurations share, and then a row for each with the rest.
+  private var configurations: [(String, String)] {
+    let results = Dictionary(grouping: analysis.resultsByLoad.flatMap(\.participants), by: \.label)
+    let all = analysis.configurations.map { ($0, results[$0, default: []].flatMap { facts($0.lines[0]) }.distinct) }
+    let shared = all.count < 2 ? [] : all[0].1.filter { fact in all.allSatisfy { $0.1.contains(fact) } }
+    return [("All configurations", shared.joined(separator: "; "))]
+      + all.map { ($0, $1.filter { !shared.contains($0) }.joined(separator: "; ")) }
   }
 
-  private static func programs(_ run: Run) -> String {
-    run.programs.keys.sorted().map { label in
-      "\(label): \(run.program(label).text("version")), SHA-256 \(run.program(label).text("sha256").prefix(12))"
-    }.joined(separator: " | ")
+  private func facts(_ line: ResultLine) -> [String] {
+    let program = analysis.results.runs[line.run]?.program(line.label) ?? [:]
+    let hash = program["sha256"] == nil ? "" : "SHA-256 " + program.text("sha256").prefix(12)
+    return [line.program == line.label ? "" : line.program, program.text("version"), hash]
+      + line.fields.text("config").components(separatedBy: "; ") + line.settingPhrases.compactMap { $0 }
+      + [line.fields.text("filesystem")]
   }
 }

@@ -55,7 +55,7 @@ struct Axis {
   private let labelsMax: Double
 
   /// `labels` is the number of labels that fit.
-  init(_ values: [Double], around: Double? = nil, labels: Double = 3) {
+  init(_ values: [Double], around: Double? = nil, labels: Double = 2) {
     labelsMax = labels
     let usable = (values + [around].compactMap { $0 }).filter { $0 > 0 && $0.isFinite }
     (low, high) = ((usable.min() ?? 1) * 0.87, (usable.max() ?? 1) * 1.15)

@@ -79,7 +79,7 @@ struct Page {
     <meta name="viewport" content="width=device-width,initial-scale=1">
     <meta name="color-scheme" content="light dark">
     <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-\(nonce)'">
-    <title>\(analysis.heading.markup)</title>
+    <title>\(analysis.title.markup)</title>
     <link rel="icon" href="data:,">
     <style>
     \(Self.style)</style>
@@ -94,9 +94,10 @@ struct Page {
     <body>
     <svg width="0" height="0" style="position:absolute" aria-hidden="true">\(Self.shapes)</svg>
     <a class="skip" href="#answer">Skip to the result</a>
-    <div class="bar"><div><span>\(analysis.heading.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
+    <div class="bar"><div><span>\(analysis.title.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
     <main\(looks.order.count > 1 ? "" : " class=\"alone\"")>
     <section id="answer" aria-labelledby="q"><h1 id="q">\(question.markup)</h1>
+    <p class="sub" id="conditions">\(analysis.conditions.markup)</p>
     <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
     <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>

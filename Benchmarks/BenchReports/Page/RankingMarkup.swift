@@ -54,7 +54,7 @@ struct RankingMarkup {
     let axis = Axis(ranges.flatMap { [$0.lowerBound, $0.upperBound] })
     let isRange = ranking.repetitions < 5
     let head = """
-      <caption class="sr">\(analysis.names[ranking.load].markup), \(figure.name)</caption><thead><tr><th scope="col">Configuration</th>
+      <caption>\(analysis.names[ranking.load].markup), \(figure.name)</caption><thead><tr><th scope="col">Configuration</th>
       <th class="strip" aria-hidden="true">\(axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
       <th scope="col" class="n">vs baseline <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
       """

@@ -51,7 +51,8 @@ package struct ReportCommand: ParsableCommand {
       let text = analysis.terminal
       print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
     } else {
-      ResultTable(rows: analysis.rankings.flatMap(analysis.rows)).write(format, notes: analysis.warnings)
+      ResultTable(rows: analysis.rankings.flatMap(analysis.rows)).write(
+        format, heading: analysis.heading, notes: analysis.warnings)
     }
   }
 
