@@ -77,8 +77,14 @@ def test_cold_latencies_agree_with_the_rate(bench: Bench) -> None:
 @pytest.mark.usefixtures("disk")
 def test_every_engine_reads_a_whole_large_value_from_disk(bench: Bench) -> None:
     run = bench.measure(f"{ENGINE} --tests getfirst --n 20 --value-size 256KiB --cache cold")
-    assert min(run.values("disk_bytes_read_per_op")) >= 256 << 10
+    assert min(run.values("disk_bytes_read")) >= 20 * 256 << 10
     assert "bytes read per operation" in bench.call("report out.jsonl")
+
+
+@pytest.mark.usefixtures("disk")
+def test_cold_gets_read_the_disk_even_if_the_open_has_read_the_whole_store(bench: Bench) -> None:
+    run = bench.measure(f"{ENGINE} --engines backend,lmdb --tests get,getfirst --n 20 --cache cold")
+    assert min(run.values("disk_bytes_read_per_op")) > 0
 
 
 def test_a_load_of_engines_has_its_own_tests_and_records(bench: Bench) -> None:

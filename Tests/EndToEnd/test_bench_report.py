@@ -146,7 +146,21 @@ def test_the_heading_has_what_only_one_kind_of_loop_shares(bench: Bench) -> None
     assert text.splitlines()[0].endswith("; open loop with cold cache")
 
 
+def test_reading_nothing_from_disk_is_the_best_result(bench: Bench) -> None:
+    lines = steady(1e5, label="a", disk_bytes_read_per_op=4096) + steady(1e5, label="b", disk_bytes_read_per_op=0)
+    assert bench.results(lines)["b", "disk-reads"]["verdict"] == "less, sure"
+
+
+@pytest.mark.parametrize(("fields", "warning"), [
+    ({"threads": 3}, "more threads than"), ({"p50_ns": 900}, "an earlier read had cached"), ({"server": "lmdb"}, "lmdb MDB_NORDAHEAD")])
+def test_warnings_about_engines(bench: Bench, fields: Row, warning: str) -> None:
+    lines = steady(1e5, suite="engine", cache="cold", threads=2, p50_ns=1e5, conditions={"timing": "every read"})
+    assert warning not in bench.report(lines)
+    assert warning in bench.report(lines + [line | fields | {"label": "other"} for line in lines])
+
+
 def test_sampled_latencies_are_marked(bench: Bench) -> None:
+    assert "all samples" in bench.report(steady(1e5, suite="ycsb", engine="lmdb"))
     old = bench.report(steady(1e5, suite="engine", cache="cold"))
     assert "all samples" in old and "sampled max" in old and "omit the first reads" in old
     assert not re.search("sample|omit", bench.report(steady(1e5, suite="engine", cache="cold", conditions={"timing": "every read"})))

@@ -183,7 +183,9 @@ final class Slot<Store: Engine>: EngineSlot {
   func restore() throws { if isEvicted { try readAll() } }
 
   private func readAll() throws {
-    _ = try read(EngineRead(test: .full, threads: 1, isCold: true), seed: 0, zipf: nil) {}
+    var reader = try opened().makeReader()
+    Record.touchesEveryPage = true
+    _ = try reader.measure(.full, ReadPlan(n: n, rounds: 1, seed: 0))
     isEvicted = false
   }
 
@@ -209,26 +211,42 @@ final class Slot<Store: Engine>: EngineSlot {
       try Self.getEveryKey(&reader, n: n)
       isUnread = false
     }
-    let line = StartBarrier(threads)
-    return try onThreads(threads) { thread in
+    let (warm, start) = (StartBarrier(threads), StartBarrier(threads))
+    var readBefore = 0
+    // Every thread must call this, also after an error, or the others would wait forever.
+    func waitForStart(_ thread: Int) throws {
+      warm.wait()
+      defer { start.wait() }
+      guard thread == 0 else { return }
+      try whenWarm()
+      // Opening the store has read ahead, by as much as a whole small file. A writer may be replacing its mappings.
+      if read.isCold, !read.withWriter { evictOpenFiles(below: self.folder) }
+      if read.readsDisk { readBefore = Footprint(of: getpid()).diskBytesRead }
+    }
+    var parts = try onThreads(threads) { thread in
+      let plan = read.plan(n: n, seed: seed, zipf: zipf, thread: thread)
       var reader: Store.Reader
-      do { reader = try store.makeReader() } catch {
-        line.wait()
+      do { reader = try Self.makeReader(store, for: read, plan, warmUpSeed: ~seed) } catch {
+        try waitForStart(thread)
         throw error
       }
-      let plan = read.plan(n: n, seed: seed, zipf: zipf, thread: thread)
-      // The warm-up does a twentieth of the work with another seed, which fills the CPU's caches.
-      let warm = ReadPlan(n: n, rounds: max(1, plan.rounds / 20), seed: ~seed, zipf: zipf)
-      let warming = Result {
-        guard read.warmsUp else { return }
-        if read.reopens { try Self.getEveryKey(&reader, n: n) }
-        _ = try reader.measure(test, warm)
-      }
-      line.wait()
-      try warming.get()
-      if thread == 0 { try whenWarm() }
+      try waitForStart(thread)
       return try reader.measure(test, plan)
     }
+    if read.readsDisk { parts[0].diskBytesRead = Footprint(of: getpid()).diskBytesRead - readBefore }
+    return parts
+  }
+
+  /// The warm-up does a twentieth of the work with another seed, which fills the CPU's caches.
+  private static func makeReader(_ store: Store, for read: EngineRead, _ plan: ReadPlan, warmUpSeed: UInt64) throws
+    -> Store.Reader
+  {
+    var reader = try store.makeReader()
+    guard read.warmsUp else { return reader }
+    if read.reopens { try getEveryKey(&reader, n: plan.n) }
+    _ = try reader.measure(
+      read.test, ReadPlan(n: plan.n, rounds: max(1, plan.rounds / 20), seed: warmUpSeed, zipf: plan.zipf))
+    return reader
   }
 
   /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them and learn

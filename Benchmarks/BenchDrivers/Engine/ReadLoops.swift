@@ -13,6 +13,8 @@ package struct Measurement {
   package var checksum: UInt64 = 0
   /// The bytes written to the device during the test, if they were counted.
   package var deviceBytes: Int?
+  /// The bytes that the whole process read from disk during the test. Only its first thread reports them.
+  package var diskBytesRead = 0
   package var latencies = makeLatencies()
 
   /// Operations per second of timed work.
@@ -40,6 +42,12 @@ package struct ReadPlan {
   var share: Range<Int>?
 
   fileprivate func timesEachOperation(in round: Int) -> Bool { !isSampled || round % 16 == 1 }
+
+  /// When an operation's time starts. Beginning a transaction can read the disk too, so that counts towards its first.
+  @inline(__always)
+  fileprivate func start(of index: Int, transaction begun: UInt64) -> UInt64 {
+    index == 0 && !isSampled ? begun : nanoseconds()
+  }
 
   /// Each thread or process of a test has its own seed.
   package static func seed(_ seed: UInt64, ofReader index: Int) -> UInt64 { seed &+ UInt64(index) &* 0x1_0000 }
@@ -108,9 +116,10 @@ enum ReadLoop {
     for (round, start) in stride(from: 0, to: count, by: transactionLength).enumerated() {
       let keys = prepare(min(transactionLength, count - start))
       if plan.timesEachOperation(in: round) {
+        let begun = nanoseconds()
         try reader.transaction { transaction in
           for i in keys.indices {
-            let before = nanoseconds()
+            let before = plan.start(of: i, transaction: begun)
             total.add(try seeks ? transaction.seek(keys[i]) : transaction.get(keys[i]))
             result.record(nanoseconds() &- before, isSample: plan.isSampled)
           }
@@ -171,9 +180,10 @@ enum ReadLoop {
     for round in 0..<plan.rounds {
       let keys = prepare(transactionLength)
       if plan.timesEachOperation(in: round) {
+        let begun = nanoseconds()
         try reader.transaction { transaction in
           for i in 0..<groupCount {
-            let before = nanoseconds()
+            let before = plan.start(of: i, transaction: begun)
             let found = try transaction.multiget(keys.extracting(i * group..<(i + 1) * group))
             result.record(nanoseconds() &- before, operations: group, isSample: plan.isSampled)
             total.add(found)
@@ -211,9 +221,10 @@ enum ReadLoop {
         wanted += min(length, Int(plan.n - id))
         return id
       }
+      let begun = nanoseconds()
       try reader.transaction { transaction in
-        for key in keys {
-          let before = nanoseconds()
+        for (i, key) in keys.enumerated() {
+          let before = plan.start(of: i, transaction: begun)
           let (records, sum) = try transaction.scan(from: key, limit: length)
           result.record(nanoseconds() &- before, operations: records)
           result.checksum &+= sum

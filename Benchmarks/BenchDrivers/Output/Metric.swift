@@ -56,7 +56,8 @@ package enum Metric: Hashable {
       case .replicaCPU: line.number("replica_cpu_us_per_request").map { $0 * 1e3 }
       case .capacity: line.number("capacity_per_s")
       case .diskBytes: line.number("disk_bytes_per_write")
-      case .diskReads: line.number("disk_bytes_read_per_op")
+      // Reading nothing is the best result, but 0 has no ratio.
+      case .diskReads: line.number("disk_bytes_read_per_op").map { max(1, $0) }
       case .memory: line.number("rss_peak_bytes")
       // Before 0.5.0, which added `conditions`, RocksDB's size included the space that it reserves beyond its files.
       case .size: line["conditions"] == nil && line.text("engine") == "rocksdb" ? nil : line.number("file_bytes")

@@ -37,3 +37,19 @@ package func syncFiles(below folder: String, evicts: Bool = false) {
     close(descriptor)
   }
 }
+
+/// Evicts files that this process has open. The kernel keeps mapped pages, so they leave the page tables first.
+func evictOpenFiles(below folder: String) {
+  let path = URL(fileURLWithPath: folder).resolvingSymlinksInPath().path
+  let maps = (try? FileHandle(forReadingAtPath: "/proc/self/maps")?.readToEnd()) ?? Data()
+  for line in String(decoding: maps, as: UTF8.self).split(separator: "\n") where line.contains(" \(path)/") {
+    let words = line.split(separator: " ")
+    let bounds = words[0].split(separator: "-").compactMap { Int($0, radix: 16) }
+    // A private mapping would lose its changes.
+    guard words[1].hasSuffix("s"), bounds.count == 2 else { continue }
+    madvise(UnsafeMutableRawPointer(bitPattern: bounds[0]), bounds[1] - bounds[0], MADV_DONTNEED)
+  }
+  // The kernel also keeps the pages of a read-ahead that is in flight, and offers no way to wait for it.
+  usleep(20_000)
+  syncFiles(below: folder, evicts: true)
+}

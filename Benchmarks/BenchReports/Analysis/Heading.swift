@@ -8,7 +8,8 @@ extension Analysis {
   var title: String {
     let runs = results.order.compactMap { results.runs[$0] }
     let titles = runs.map { ($0.fields["matrix"] as? String) ?? $0.fields.text("suite") }
-    let commits = runs.map { String($0.fields.text("commit").prefix(7)) }.filter { $0 != "unknown" }
+    let commits = runs.map { $0.fields.text("commit") }.filter { $0 != "unknown" }
+      .map { $0.prefix(7) + ($0.hasSuffix(" with changes") ? " with changes" : "") as String }
     let counts = measurements.flatMap { $0.participants.map(\.lines.count) }
     let (least, most) = (counts.min() ?? 0, counts.max() ?? 0)
     let repetitions = (least == most ? "" : "\(least) to ") + counted("\(most)", "repetition")
@@ -60,6 +61,8 @@ extension ResultLine {
       phrase("distribution", unless: isYCSB ? "" : "uniform"), phrase("client_threads", unless: "1"),
       phrase("cache", unless: "warm"), load.phrase("event_list"), load.phrase("memory_limit"), load.phrase("restart"),
       condition("thin") { $0 == "1" ? "" : "thin " + $0 }, condition("seconds") { $0 + " s each" },
+      condition("operations") { counted($0, "operation") },
+      fields.text("config").contains("not pinned") ? "not pinned" : "",
       condition("interval") { "intervals of \($0) s" },
     ]
     return ofRecords + ofLoad + settingPhrases

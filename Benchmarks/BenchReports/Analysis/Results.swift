@@ -52,6 +52,7 @@ package struct ResultLine {
 
   /// Whether the latencies cover only a sample of the operations.
   var isSampled: Bool {
+    if fields.text("suite") == "ycsb" { return fields["engine"] != nil }
     guard fields.text("suite") == "engine", conditions["timing"] == nil else { return false }
     let test = fields.text("test").prefix { $0 != "+" }
     return ReadTest.all.contains { $0.name == test && $0.isBrief }

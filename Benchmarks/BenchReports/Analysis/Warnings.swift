@@ -39,6 +39,9 @@ extension Analysis {
         ? "Other processes used \(percent(min(1, foreign))) of the CPU time, which can change both the values and their "
           + "order. Measure on an idle machine."
         : nil,
+      hasExcessThreads
+        ? "An engine had more threads than the machine has cores. In a short test they take turns, which inflates the rate."
+        : nil,
       lacksRepetitions ? "A significance test requires 3 repetitions. Use 10 to detect small differences." : nil,
       isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,
     ]
@@ -47,6 +50,13 @@ extension Analysis {
     }
     return found.compactMap { $0 } + coldWarnings + missingPercentiles
       + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
+  }
+
+  private var hasExcessThreads: Bool {
+    results.lines.contains {
+      $0.fields.text("suite") == "engine"
+        && $0.fields.number("threads") ?? 1 > results.runs[$0.run]?.fields.number("cores") ?? .infinity
+    }
   }
 
   private var coldWarnings: [String] {
@@ -64,7 +74,7 @@ extension Analysis {
       warmed.isEmpty
         ? nil
         : "Most gets of \(Set(warmed).sorted().joined(separator: ", ")) found a page that an earlier read had cached. "
-          + "A larger store or a higher 'thin' keeps the cache colder.",
+          + "Use a larger store, and enough 'thin' for only a few thousand gets.",
       modes.count == 1 && lmdb.count < lines.count
         ? "LMDB's speed from disk depends on read-ahead. Measure it both ways, as with --with 'other=lmdb"
           + (modes == [true] ? "'." : " MDB_NORDAHEAD'.") : nil,

@@ -42,7 +42,7 @@ struct EnvironmentMarkup {
       (
         "Sampled latencies",
         analysis.results.lines.contains(where: \.isSampled)
-          ? "the percentiles and the maximum cover every sixteenth block of reads; the rate covers the other blocks"
+          ? "the percentiles and the maximum cover about a sixteenth of the operations"
           : ""
       ),
       ("Median of reps", "the median of the per-repetition results; throughput and CPU time are such medians"),

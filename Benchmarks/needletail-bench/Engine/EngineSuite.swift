@@ -83,8 +83,6 @@ final class EngineSuite {
     /// One for each reader.
     var parts: [BenchDrivers.Measurement] = []
     var written: BackgroundWriter.Work?
-    /// It includes the reads of a cold open, but not those of a warm-up.
-    var diskBytes = 0
   }
 
   func step(_ read: EngineRead) throws -> Step {
@@ -113,7 +111,7 @@ final class EngineSuite {
     }
     attempt.fields?.add("disk_bytes_read", diskBytesRead - readBefore)
     if read.readsDisk {
-      let bytes = Double(outcome.diskBytes) / Double(outcome.parts.reduce(0) { $0 + $1.operations })
+      let bytes = Double(outcome.parts[0].diskBytesRead) / Double(outcome.parts.reduce(0) { $0 + $1.operations })
       attempt.fields?.add("disk_bytes_read_per_op", figure: bytes)
       attempt.text += "   \(Metric.diskReads.text(bytes)) read/op"
     }
@@ -136,31 +134,23 @@ final class EngineSuite {
     try group?.join()
     // A memory limit also evicts the store, because a cached page counts against the cgroup that first read it.
     let evicts = read.isCold || group != nil
-    var readBefore = diskBytesRead
-    func run() throws -> ReadOutcome {
-      let parts = try self.run(read, store, zipf) {
-        if read.isLimited, read.warmsUp { readBefore = self.diskBytesRead }
-      }
-      return ReadOutcome(parts: parts, diskBytes: diskBytesRead - readBefore)
-    }
-    if read.test.getsEachKeyOnce { return try slot.whileClosed(evicts: evicts, run) }
+    let run = { try self.run(read, store, zipf) }
+    if read.test.getsEachKeyOnce { return ReadOutcome(parts: try slot.whileClosed(evicts: evicts, run)) }
     if read.reopens { try slot.reopen(adding: read.inProcesses ? setup.base.sharing?.writer ?? [] : []) }
     try evicts ? slot.evict() : slot.restore()
-    guard read.withWriter else { return try run() }
+    guard read.withWriter else { return ReadOutcome(parts: try run()) }
     // Overwrites store the same value again, so they do not change the checksum.
-    let (outcome, work) = try slot.withWriter(rate: read.commitRate, run)
-    return ReadOutcome(parts: outcome.parts, written: work, diskBytes: outcome.diskBytes)
+    let (parts, work) = try slot.withWriter(rate: read.commitRate, run)
+    return ReadOutcome(parts: parts, written: work)
   }
 
-  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?, whenWarm: @escaping () -> Void) throws
-    -> [BenchDrivers.Measurement]
-  {
+  private func run(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> [BenchDrivers.Measurement] {
     // The same seed for every engine and repetition.
     let (seed, setup) = (stableHash(read.test.name), store.setup)
     if read.test.getsEachKeyOnce {
       return try inProcesses([ReaderJob(setup, directory: store.directory, read: read, seed: seed)])
     }
-    guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf, whenWarm: whenWarm) }
+    guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf) {} }
     let one = EngineRead(test: read.test, threads: 1, thin: read.thin, reopens: true)
     return try inProcesses(
       (0..<read.threads).map {
@@ -207,7 +197,9 @@ final class EngineSuite {
     let latencies = parts.reduce(into: makeLatencies()) { $0.add($1.latencies) }
     let (operations, time) = (parts.reduce(0) { $0 + $1.operations }, parts.reduce(0) { $0 + $1.nanoseconds })
     let rate =
-      poolsThreads ? Double(parts.count) * Double(operations) * 1e9 / Double(time) : parts.reduce(0) { $0 + $1.rate }
+      poolsThreads
+      ? Double(parts.count { $0.operations > 0 }) * Double(operations) * 1e9 / Double(time)
+      : parts.reduce(0) { $0 + $1.rate }
     let checksum = parts.reduce(0) { $0 &+ $1.checksum }
     try checksums.check(checksum, of: work, by: store.setup.label)
     var line = JSONLine()

@@ -16,15 +16,10 @@ struct ReaderCommand: ParsableCommand {
     // An engine without files has to load the records again.
     if slot.isReadOnly { _ = try slot.write(.load) } else { try slot.reopen(adding: []) }
     defer { slot.close() }
-    if !job.read.warmsUp { try waitForStart() }
     let parts = try slot.read(job.read, seed: job.seed, zipf: job.read.test.keys.popularity(n: Record.count)) {
-      if job.read.warmsUp { try waitForStart() }
+      try FileHandle.standardOutput.write(contentsOf: ReaderJob.signal)
+      guard try FileHandle.standardInput.read(upToCount: 1) == ReaderJob.signal else { throw ExitCode.failure }
     }
     try FileHandle.standardOutput.write(contentsOf: JSONEncoder().encode(parts.map(ReaderResult.init)))
-  }
-
-  private func waitForStart() throws {
-    try FileHandle.standardOutput.write(contentsOf: ReaderJob.signal)
-    guard try FileHandle.standardInput.read(upToCount: 1) == ReaderJob.signal else { throw ExitCode.failure }
   }
 }
