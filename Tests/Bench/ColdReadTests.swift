@@ -45,6 +45,11 @@ struct ColdReadTests {
       Int(result.operations) == reader.keys.count && Int(result.latencies.totalCount) * one.1 == reader.keys.count)
   }
 
+  @Test(arguments: [(true, 10.1), (false, 0.22)])
+  func aMemoryLimitNeedsNoLargerBudgetThanInEarlierReleases(isCold: Bool, seconds: Double) {
+    #expect(EngineRead(test: .get, threads: 1, isCold: isCold, isLimited: true).seconds(100_000) < seconds + 0.01)
+  }
+
   @Test func warmReadsCountEitherTowardsTheRateOrAsSamples() throws {
     let result = try run(EngineRead(test: .get, threads: 1, thin: 20), n: 5_000)[0]
     #expect((reader.keys.count, result.operations, result.latencies.totalCount) == (3_000, 2_000, 1_000))

@@ -59,12 +59,12 @@ package struct EngineRead: Codable {
 
   package var title: String { (["\(testName) × \(threads)"] + details).joined(separator: ", ") }
 
-  /// The estimated duration. `RunEstimate` corrects it during the run.
+  /// The estimated duration. `RunEstimate` corrects it during the run. It errs low for reads from disk, because a
+  /// higher one would reject matrices whose budget earlier releases accept.
   package func seconds(_ n: UInt64) -> Double {
     let warmUp = reopens ? Double(n) * 0.6e-6 : 0
-    // Without a warm-up, the whole file may be read, however few the operations are.
-    let preparation = warmsUp ? 0.1 : 0.7
-    let each = isLimited ? 400e-6 : isCold ? 100e-6 : 1.2e-6
+    let preparation = test.getsEachKeyOnce ? 1 : 0.1
+    let each = isCold ? 100e-6 : 1.2e-6
     return preparation + warmUp + Double(threads) * Double(min(n, 1_000_000)) * each / Double(thin)
   }
 }
