@@ -31,8 +31,11 @@ import NeedletailBackend
     let slice = try transaction.slice(of: transaction.tree(tree))
     guard count > 0 else { return NT_OK }
     guard let keys, let values else { throw .null }
-    for first in stride(from: 0, to: count, by: groupMax) {
-      try getGroup(UnsafeBufferPointer(start: keys + first, count: min(groupMax, count - first)), slice, values + first)
+    var first = 0
+    while first < count {
+      let some = min(slice.pointee.batchSize(warm: groupMax), count - first)
+      try getGroup(UnsafeBufferPointer(start: keys + first, count: some), slice, values + first)
+      first += some
     }
     return NT_OK
   }
@@ -44,9 +47,11 @@ private var groupMax: Int { 32 }
 private func getGroup(
   _ keys: UnsafeBufferPointer<nt_bytes>, _ slice: UnsafePointer<TreeSlice>, _ values: UnsafeMutablePointer<nt_bytes>
 ) throws(Failure) {
-  try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: groupMax) { (checked) throws(Failure) in
+  try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: keys.count) {
+    (checked) throws(Failure) in
     for i in keys.indices { checked[i] = try keys[i].asKey() }
-    try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: groupMax) { (found) throws(Failure) in
+    try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: keys.count) {
+      (found) throws(Failure) in
       guard let found = found.baseAddress else { return }
       try engine { () throws(DatabaseError) in
         try slice.pointee.get(UnsafeBufferPointer(rebasing: checked[..<keys.count]), into: found)
@@ -66,9 +71,7 @@ private func getGroup(
     let write = try transaction.beginEdit()
     let known = try transaction.place(of: transaction.tree(tree), write)
     return try engine { () throws(DatabaseError) in
-      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND),
-        try write.slice(known).contains(key, readsLittle: false)
-      {
+      if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).contains(key) {
         return NT_EXISTS
       }
       try transaction.withStable(key) { (key) throws(DatabaseError) in

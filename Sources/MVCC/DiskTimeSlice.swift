@@ -1,7 +1,7 @@
 // Ends a time slice of a range scan that waits for the disk. A record count bounds the duration of a slice only while
 // the records are in memory.
 import CNeedletail
-import Glibc
+import NeedletailBackend
 
 struct DiskTimeSlice {
   /// Records read between clock checks. A slice reads at least this many, so a range always makes progress.
@@ -9,21 +9,13 @@ struct DiskTimeSlice {
   private static var slice_ns: UInt64 { 200_000 }
 
   private var deadline_ns = nt_nanoseconds() + DiskTimeSlice.slice_ns
-  private let blocks = blocksReadByThread()
+  private let reads = ThreadReads()
 
   /// True if the slice has used up its time and has read from the disk. A CPU-bound slice continues.
   mutating func isOver() -> Bool {
     let now = nt_nanoseconds()
     guard now >= deadline_ns else { return false }
     deadline_ns = now + Self.slice_ns
-    return blocksReadByThread() != blocks
+    return ThreadReads() != reads
   }
-}
-
-/// The blocks of 512 bytes that the calling thread has read from the disk, read-ahead included.
-package func blocksReadByThread() -> UInt64 {
-  var usage = rusage()
-  // RUSAGE_THREAD, which Glibc exports only with _GNU_SOURCE.
-  getrusage(1, &usage)
-  return UInt64(usage.ru_inblock)
 }

@@ -30,9 +30,9 @@ extension Store {
   /// reports its own error.
   package func find(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool = true
+    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>
   ) -> Bool {
-    do { try view.tree(current).get(keys, into: records, readsAhead: readsAhead) } catch { return false }
+    do { try view.tree(current).get(keys, into: records) } catch { return false }
     // Prefetch the records, which are copied next. The engine does not, because most of its callers read less.
     for i in 0..<keys.count {
       guard let start = records[i]?.baseAddress else { continue }

@@ -106,7 +106,8 @@ extension Database {
         var cursor = view.tree(TreeID(UInt8(tree))).cursor()
         var isValid = try cursor.move(to: UnsafeRawBufferPointer(start: nil, count: 0))
         while isValid {
-          try check.check(tree: name, try cursor.name, try cursor.record)
+          let (key, record) = try cursor.pair
+          try check.check(tree: name, key, record)
           isValid = try cursor.step()
         }
       }

@@ -156,10 +156,7 @@ package final class Node: @unchecked Sendable {
         store, consensus: context.inbox, status: status, options: options.autoCompaction, logger: logger),
       ScrubThread(store.database, figures: status.scrub, options: options.scrub, logger: logger),
     ]
-    guard options.warmsCache else { return always }
-    return always + [
-      WarmThread(path: store.database.filePath, hugePages: store.database.hugePages?.areRequested ?? false)
-    ]
+    return options.warmsCache ? always + [CacheWarming(store.database)] : always
   }
 
   /// Starts the threads. Writes are served from then on.

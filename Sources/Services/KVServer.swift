@@ -116,8 +116,8 @@ package final class KVServer: Service {
   /// module would retain the store.
   package func find(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool
-  ) -> Bool { store.find(view, keys, into: records, readsAhead: readsAhead) }
+    into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>
+  ) -> Bool { store.find(view, keys, into: records) }
 
   package func find(_ view: SnapshotView, _ key: UnsafeRawBufferPointer, into record: inout UnsafeRawBufferPointer?)
     -> Bool

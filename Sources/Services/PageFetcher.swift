@@ -49,7 +49,7 @@ package final class PageFetcher: WorkerService {
   }
 
   /// The number of keys whose disk reads are issued together, under one pin.
-  private static var groupKeys: Int { 16 }
+  private static var groupKeys: Int { 256 }
 
   /// Ignores errors. The get reports them.
   private func touch(_ keys: ArraySlice<[UInt8]>, _ reader: ReaderHandle) {
@@ -62,7 +62,7 @@ package final class PageFetcher: WorkerService {
         return UnsafeRawBufferPointer(rebasing: bytes[(end - key.count)..<end])
       }
       var records = [UnsafeRawBufferPointer?](repeating: nil, count: spans.count)
-      guard spans.withUnsafeBufferPointer({ server.find(view, $0, into: &records, readsAhead: true) }) else { return }
+      guard spans.withUnsafeBufferPointer({ server.find(view, $0, into: &records) }) else { return }
       for case let record? in records {
         let first = stride(from: 0, to: record.count, by: 4096).reduce(0) { $0 &+ record[$1] }
         sum.store(first &+ (record.last ?? 0), ordering: .relaxed)

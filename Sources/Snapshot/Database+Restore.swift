@@ -76,10 +76,7 @@ extension Database {
     while found {
       let value: UnsafeRawBufferPointer
       let key: UnsafeRawBufferPointer
-      do {
-        value = try cursor.value
-        key = try cursor.key
-      } catch { throw .database(error) }
+      do { (key, value) = try cursor.entry } catch { throw .database(error) }
       try body(key, value)
       do { found = try cursor.next() } catch { throw .database(error) }
     }

@@ -246,8 +246,8 @@ package final class SnapshotStream {
       head.removeAll(keepingCapacity: true)
       value = UnsafeRawBufferPointer(start: nil, count: 0)
       guard found else { return }
-      value = try cursor.value
-      let key = try cursor.key
+      let key: UnsafeRawBufferPointer
+      (key, value) = try cursor.entry
       head.append(contentsOf: repeatElement(0, count: SnapshotRecordHeader.size(header.format)))
       let start = SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: value.count)
       head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }

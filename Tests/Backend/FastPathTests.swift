@@ -160,7 +160,7 @@ struct FastPathTests {
             let key = memory.place(probe, atEnd: atEnd)
             let span = nt_span(start: key.baseAddress, count: key.count)
             var batch = span
-            descent.get_many(&pages, &batch, 1, false)
+            descent.get_many(&pages, &batch, 1)
             for result in [batch, descent.get(&pages, span)] {
               let value = try view.finish(result, key).map([UInt8].init)
               if result.count == NT_UNUSUAL || value != tied.entries[probe] { wrong += 1 }

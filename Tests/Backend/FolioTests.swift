@@ -14,7 +14,7 @@ extension Trait where Self == ConditionTrait {
   }
 
   fileprivate static var needsCachestat: Self {
-    .enabled(if: try withStore { nt_is_dirty($0.descriptor, 0) >= 0 }, "cachestat is unavailable")
+    .enabled(if: try withStore { nt_has_dirty($0.descriptor, 0, 1) >= 0 }, "cachestat is unavailable")
   }
 }
 
@@ -110,7 +110,9 @@ struct FolioTests {
         try store.write([PageRun(offset: 0, bytes: $0)])
       }
       try store.sync(range: folio..<2 * folio)
-      #expect(nt_is_dirty(store.descriptor, folio) == 0 && nt_is_dirty(store.descriptor, 2 * folio - 1) == 0)
+      #expect(
+        nt_has_dirty(store.descriptor, Int(folio), 1) == 0 && nt_has_dirty(store.descriptor, Int(2 * folio - 1), 1) == 0
+      )
     }
   }
 
@@ -142,7 +144,7 @@ struct FolioTests {
           #expect(same, "seed \(seed) round \(round)")
         }
       }
-      if store.fileSystem == .ext4, nt_is_dirty(store.descriptor, 0) >= 0 {
+      if store.fileSystem == .ext4, nt_has_dirty(store.descriptor, 0, 1) >= 0 {
         #expect(store.storedBytes > 0, "seed \(seed): the mapping was never used")
       }
       // Stores through the mapping must reach the file, not only this process's view of it.

@@ -62,7 +62,6 @@ struct HugePagesTests {
     // A kernel without transparent huge pages rejects the advice.
     let acceptsAdvice = access("/sys/kernel/mm/transparent_hugepage", F_OK) == 0
     let flags = try mappingFlags(at: reader.store.base)
-    #expect(flags.contains("hg") == (acceptsAdvice && writer.hugePages?.areRequested == true))
     #expect(flags.contains("nh") == (acceptsAdvice && setting == .never))
   }
 }

@@ -175,9 +175,7 @@ extension Database {
   }
 
   private static func chooseMeta(_ store: any PageStore, path: String) throws(DatabaseError) -> (Meta, Int, Int) {
-    // Covers the meta pages and the first bitmaps for every page size.
-    store.startReading(offset: 0, count: 4 * PageGeometry.pageSizeMax)
-    return try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
+    try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
   }
 
   /// Returns the valid meta page with the higher checkpoint number. The second page's offset depends on the page size.
@@ -218,7 +216,6 @@ extension Database {
     for group in 0..<free.layout.groups(pages: pages) {
       let id = free.layout.bitmapPage(group: group, area: area)
       guard id < pages else { break }
-      if group > 0 { store.startReading(offset: id * pageSize, count: pageSize) }
       let page = store.base + id * pageSize
       let header = PageHeader(page)
       guard header.id == PageID(id) else { throw .corrupt(page: PageID(id), reason: .identity) }

@@ -20,6 +20,8 @@ public final class Database: @unchecked Sendable {
   let path: String
   let geometry: PageGeometry
   let store: any PageStore
+  /// Nil unless the store is a file on a disk.
+  let cache: PageCache?
   let readers: ReaderTable
   /// For `read`.
   let readerPool = ReaderPool { $0.assumingMemoryBound(to: ReaderState.self).deinitialize(count: 1).deallocate() }
@@ -94,6 +96,7 @@ public final class Database: @unchecked Sendable {
     _ store: any PageStore, _ participant: Participant?, path: String, options: DatabaseOptions, savesAtClose: Bool
   ) throws(DatabaseError) {
     self.store = store
+    cache = (store as? FilePageStore)?.cache
     self.path = path
     self.options = options
     // Opening makes many small allocations, and its bitmaps grow with the file. Under `ulimit -v`, the mapping of the
@@ -131,7 +134,7 @@ public final class Database: @unchecked Sendable {
       published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: participant != nil))
-    batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, options: options)
+    batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self
     turns?.background.attach(self)
@@ -201,8 +204,11 @@ public final class Database: @unchecked Sendable {
     guard let (index, slot) = readers.take() else {
       throw readers.follower?.claimFailure ?? .readersFull(maximum: readers.capacity)
     }
-    return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, tables: tables)
+    return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, tables: tables, cache: cache)
   }
+
+  /// Starts reading the whole file into the page cache, if it fits in half of the memory.
+  package func startWarming() { cache?.startWarming() }
 
   /// Runs `body` on a pinned snapshot, using a temporary reader slot.
   func withPin<R>(_ body: (SnapshotView) throws(DatabaseError) -> R) throws(DatabaseError) -> R {

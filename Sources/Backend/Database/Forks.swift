@@ -12,5 +12,8 @@ import CNeedletail
 package enum Forks {
   package static func delay() { nt_delay_forks() }
 
+  /// As `delay`, but returns false instead of waiting. It may follow any lock.
+  static func tryDelay() -> Bool { nt_try_delay_forks() == 0 }
+
   package static func allow() { nt_allow_forks() }
 }

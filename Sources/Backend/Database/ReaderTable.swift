@@ -193,13 +193,14 @@ package struct ReaderHandle {
   private let usesMembarrier: Bool
   private let verified: VerifiedPages?
   private let hints: RecordHints?
+  private let meter: MissMeter
   private let shared: UnsafeMutablePointer<SharedPin>?
 
   init(
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
-    tables: ReadTables
+    tables: ReadTables, cache: PageCache?
   ) {
-    (verified, hints) = (tables.verified, tables.hints)
+    (verified, hints, meter) = (tables.verified, tables.hints, MissMeter(cache))
     self.slot = slot
     published = table.published
     shift = geometry.shift
@@ -240,7 +241,7 @@ package struct ReaderHandle {
   func view(of snapshot: SnapshotPointer) -> SnapshotView {
     SnapshotView(
       snapshot: snapshot, base: snapshot.pointee.base.unsafelyUnwrapped, shift: shift, pageSize: pageSize,
-      verified: verified, hints: hints)
+      verified: verified, hints: hints, meter: meter)
   }
 
   /// Ends the pin, after which the view's pages may be reused. The last pin of a closed database closes the file
@@ -270,6 +271,7 @@ package struct ReaderHandle {
   /// Ends the pin, if there is one, and releases the slot. The handle must not be used again.
   package func free() {
     unpin()
+    meter.free()
     shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }
     table.release()

@@ -101,6 +101,7 @@ package struct SnapshotView {
   let pageSize: Int
   let verified: VerifiedPages?
   let hints: RecordHints?
+  let meter: MissMeter
 
   /// 0 if the pin of a shared database has failed: `checkOpen` has the error.
   package var transaction: UInt64 { snapshot.pointee.transaction.load(ordering: .relaxed) }
@@ -132,7 +133,7 @@ package struct SnapshotView {
     TreeView(
       source: PageSource(
         base: base, shift: shift, pageSize: pageSize, limit: snapshot.pointee.limit, verified: verified,
-        scratch: nil),
+        scratch: nil, meter: meter),
       root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty,
       hints: Int(id.raw) < treesMax ? hints : nil, id: id)
   }

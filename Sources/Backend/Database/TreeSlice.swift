@@ -26,12 +26,13 @@ package struct TreeSlice {
   }
 
   /// As `TreeView.contains`.
-  package func contains(_ key: UnsafeRawBufferPointer, readsLittle: Bool = true) throws(DatabaseError) -> Bool {
-    guard packedID != 0 else { return try view.contains(key, readsLittle: readsLittle) }
-    return try withPackedKey(packedID, key) { (key) throws(DatabaseError) in
-      try view.contains(key, readsLittle: readsLittle)
-    }
+  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
+    guard packedID != 0 else { return try view.contains(key) }
+    return try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try view.contains(key) }
   }
+
+  /// As `PageSource.batchSize`.
+  package func batchSize(warm: Int) -> Int { view.source.batchSize(warm: warm) }
 
   /// As `TreeView.get(_:into:)`.
   package func get(
@@ -40,7 +41,9 @@ package struct TreeSlice {
     guard packedID != 0 else { return try view.get(keys, into: values) }
     var stored = KeyList()
     for key in keys { try withPackedKey(packedID, key) { (key) throws(DatabaseError) in stored.append(key.bytes) } }
-    try stored.withKeys { (first, keys) throws(DatabaseError) in try view.get(keys, into: values + first) }
+    try stored.withKeys(for: view.source) { (first, keys) throws(DatabaseError) in
+      try view.get(keys, into: values + first)
+    }
   }
 
   package func count() throws(DatabaseError) -> UInt64 {

@@ -70,8 +70,12 @@ extension WriteBatch {
     try free(run.first, count: pages)
   }
 
-  /// Starts reading a long run's first page alone. A page fault would read megabytes, which pays only among short runs.
-  func requestHeader(of run: OverflowReference) { if run.length >= 64 << 10 { source.startFirstRead(of: run.first) } }
+  /// Starts reading a run's first page. Only short runs count as misses, because warming would read all of a long one.
+  func requestHeader(of run: OverflowReference) {
+    guard run.first < limit else { return }
+    if run.length < 64 << 10 { return source.isCold ? source.request(run.first, count: 1) : source.observe(run.first) }
+    if source.isCold || !isVerified(run.first) { requestPages(source.address(run.first), headerSize) }
+  }
 
   /// Frees what `storeInRun` allocated for an edit that failed.
   func undo(_ value: StoredValue) {

@@ -16,6 +16,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) unowned(unsafe) var allocator: Database!
   @exclusivity(unchecked) private var base: UnsafeRawPointer
   private let verified: VerifiedPages?
+  private let meter: MissMeter
   @exclusivity(unchecked) private(set) var isOpen = false
   @exclusivity(unchecked) private(set) var transaction: UInt64 = 0
   @exclusivity(unchecked) private(set) var limit: PageID = 0
@@ -44,12 +45,16 @@ package final class WriteBatch {
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
   @inline(__always) var depth: Int { descent.depth }
 
-  init(geometry: PageGeometry, base: UnsafeRawPointer, verified: VerifiedPages?, options: DatabaseOptions) {
+  init(
+    geometry: PageGeometry, base: UnsafeRawPointer, verified: VerifiedPages?, cache: PageCache?,
+    options: DatabaseOptions
+  ) {
     initialBudget =
       options.batchBytes.map { SpillBudget(dirtyBytes: $0, pageSize: geometry.pageSize) }
       ?? SpillBudget(bytes: options.readOnly ? 0 : options.updateMemory, pageSize: geometry.pageSize)
     spillBudget = initialBudget
     self.verified = verified
+    meter = MissMeter(cache)
     self.geometry = geometry
     self.base = base
     scratch = ScratchPages(
@@ -63,6 +68,7 @@ package final class WriteBatch {
   deinit {
     descent.free()
     buffers.free()
+    meter.free()
   }
 
   // MARK: Lifecycle
@@ -201,7 +207,7 @@ package final class WriteBatch {
   var source: PageSource {
     PageSource(
       base: base, shift: geometry.shift, pageSize: geometry.pageSize, limit: limit, verified: verified,
-      scratch: Unmanaged.passUnretained(scratch))
+      scratch: Unmanaged.passUnretained(scratch), meter: meter)
   }
 
   /// The value of `key`, valid until the next edit.

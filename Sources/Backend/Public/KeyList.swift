@@ -51,24 +51,24 @@ public struct KeyList: ~Copyable {
     bytesUsed = 0
   }
 
-  /// Calls `body` with the keys in chunks, and with the index of each chunk's first key.
+  /// Calls `body` with the keys in chunks, and with the index of each chunk's first key. The chunks suit lookups in `source`.
   func withKeys(
+    for source: PageSource? = nil,
     _ body: (Int, UnsafeBufferPointer<UnsafeRawBufferPointer>) throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
-    let some = 64
-    try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: some) { (keys) throws(DatabaseError) in
-      var first = 0
-      var start = 0
-      while first < count {
-        let length = min(some, count - first)
+    var (first, start) = (0, 0)
+    while first < count {
+      let length = min(source?.batchSize(warm: 64) ?? 64, count - first)
+      try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: length) {
+        (keys) throws(DatabaseError) in
         for i in 0..<length {
           let end = ends[first + i]
           keys[i] = UnsafeRawBufferPointer(start: bytes.baseAddress.unsafelyUnwrapped + start, count: end - start)
           start = end
         }
         try body(first, UnsafeBufferPointer(rebasing: keys[0..<length]))
-        first += length
       }
+      first += length
     }
   }
 }

@@ -190,14 +190,14 @@ public struct Tree: ~Escapable {
 
   /// Looks up several keys and calls `body` for each, in list order, with the key's index and its value or nil.
   ///
-  /// This is faster than separate gets because the cache misses of up to 16 lookups overlap. Throws `corrupt`, in which
-  /// case `body` may already have been called for earlier keys.
+  /// This is faster than separate gets because the cache misses of up to 16 lookups overlap, and so do the disk reads of
+  /// up to 1,024. Throws `corrupt`, in which case `body` may already have been called for earlier keys.
   public func get(_ keys: borrowing KeyList, _ body: (Int, RawSpan?) -> Void) throws(DatabaseError) {
     if packedID == 0 { try find(keys, body) } else { try find(place.stored(keys), body) }
   }
 
   private func find(_ keys: borrowing KeyList, _ body: (Int, RawSpan?) -> Void) throws(DatabaseError) {
-    try keys.withKeys { (first, keys) throws(DatabaseError) in
+    try keys.withKeys(for: view.source) { (first, keys) throws(DatabaseError) in
       try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: keys.count) {
         (values) throws(DatabaseError) in
         guard let values = values.baseAddress else { return }

@@ -47,7 +47,7 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
     if arrival == batch.edits { return true }
     let home = try batch.place(of: tree)
     return try home.withKey(place.span.bytes) { (key) throws(DatabaseError) in
-      try batch.view(home.id).contains(key, readsLittle: false)
+      try batch.view(home.id).contains(key)
     }
   }
 

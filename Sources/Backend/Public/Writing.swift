@@ -79,7 +79,7 @@ public struct Update: ~Copyable, ~Escapable {
   public func prefetch(_ keys: borrowing KeyList, in tree: TreeName) throws(DatabaseError) {
     let place = try batch.place(of: tree)
     guard place.packedID == 0 else { return }
-    try keys.withKeys { (_, keys) in batch.prefetch(place.id, keys) }
+    try keys.withKeys(for: batch.source) { (_, keys) in batch.prefetch(place.id, keys) }
   }
 
   /// Returns a copy of the value of `key`, including this update's changes, or nil. O(log n). Throws `corrupt`.
@@ -110,7 +110,7 @@ public struct Update: ~Copyable, ~Escapable {
   private func get(_ keys: borrowing KeyList, _ view: TreeView) throws(DatabaseError) -> [[UInt8]?] {
     var copies: [[UInt8]?] = []
     copies.reserveCapacity(keys.count)
-    try keys.withKeys { (_, keys) throws(DatabaseError) in
+    try keys.withKeys(for: view.source) { (_, keys) throws(DatabaseError) in
       try withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: keys.count) {
         (values) throws(DatabaseError) in
         guard let values = values.baseAddress else { return }

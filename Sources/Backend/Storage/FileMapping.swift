@@ -7,16 +7,17 @@
 import Glibc
 import Synchronization
 
-/// A shared mapping of a file from byte 0. Its owner unmaps it.
+/// A shared mapping of a file. Its owner unmaps it.
 struct FileMapping {
   let address: UnsafeMutableRawPointer
   let capacity: UInt64
+  let isWritable: Bool
 
   /// A 2 MiB-aligned mapping lets the kernel map the page cache's large folios as huge pages.
   static let alignment = 2 << 20
 
   /// Maps `capacity` bytes, a multiple of `alignment`, which may exceed the file's size. Throws `reservation`.
-  init(_ descriptor: Int32, capacity: UInt64, writable: Bool) throws(DatabaseError) {
+  init(_ descriptor: Int32, capacity: UInt64, writable: Bool, offset: Int = 0) throws(DatabaseError) {
     // Reserve enough to align, map the file over the aligned part, and unmap the rest.
     let length = Int(capacity) + Self.alignment
     guard let reserved = mmap(nil, length, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0),
@@ -25,7 +26,7 @@ struct FileMapping {
     let aligned = (Int(bitPattern: reserved) + Self.alignment - 1) & ~(Self.alignment - 1)
     let mapped = mmap(
       UnsafeMutableRawPointer(bitPattern: aligned), Int(capacity), writable ? PROT_READ | PROT_WRITE : PROT_READ,
-      MAP_SHARED | MAP_NORESERVE | MAP_FIXED, descriptor, 0)
+      MAP_SHARED | MAP_NORESERVE | MAP_FIXED, descriptor, offset)
     guard let mapped, mapped != MAP_FAILED else {
       let cause = errno
       munmap(reserved, length)
@@ -36,7 +37,7 @@ struct FileMapping {
     if before > 0 { munmap(reserved, before) }
     munmap(mapped + Int(capacity), Self.alignment - before)
     address = mapped
-    self.capacity = capacity
+    (self.capacity, isWritable) = (capacity, writable)
     Self.total.add(capacity, ordering: .relaxed)
   }
 

@@ -13,7 +13,7 @@ import Glibc
 import NeedletailThreads
 import Synchronization
 
-/// Unchecked Sendable: only the writer uses `size`, `dirty`, the mappings and the advice; readers get the file's extent
+/// Unchecked Sendable: only the writer uses `size`, `dirty` and the mappings; readers get the file's extent
 /// from their snapshot. Only the closing thread uses `isClosed`, and `extent` has a lock.
 final class FilePageStore: PageStore, @unchecked Sendable {
   var base: UnsafeRawPointer { UnsafeRawPointer(mapping.address) }
@@ -45,17 +45,14 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Writes to new space are padded to a multiple of this size, which divides `FileMapping.alignment`.
   private var folio: Int { hugePages.areRequested ? FileMapping.alignment : Self.smallFolio }
   private static let smallFolio = 64 << 10
-  /// Whether a `FileWarmer` may read the whole file after the open.
-  private let mayBeWarmed: Bool
+  /// Nil on tmpfs, which has no disk.
+  let cache: PageCache?
   /// `filled`: the file up to this offset has been written in large folios, or existed when it was opened.
   private struct Extent {
     var filled: UInt64
     var size: UInt64
   }
   private let extent: Guarded<Extent>
-  /// The length of the mapping's prefix that is advised to use huge pages.
-  private let hugeBytes: Int
-  private var readsSinglePages = false
   private var isClosed = false
   /// False for a second mapping of another store's file, and after `closeDescriptors`.
   private var ownsFile: Bool
@@ -154,7 +151,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private init(
     descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, fileSystem: FileSystem,
     hugePages: HugePages, reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false,
-    ownsFile: Bool = true, canGrow: Bool = true
+    owner: FilePageStore? = nil, canGrow: Bool = true
   ) throws(DatabaseError) {
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
@@ -165,8 +162,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     size = UInt64(status.st_size)
     self.descriptor = isImmutable ? lock.borrowedDescriptor : descriptor
     initialSize = reservesAhead ? UInt64(FileMapping.alignment) : 64 << 10
-    (self.lock, self.isImmutable, self.ownsFile, mayHaveHoles) = (lock, isImmutable, ownsFile, takesTurns)
-    (self.fileSystem, self.hugePages, mayBeWarmed) = (fileSystem, hugePages, reservesAhead)
+    (self.lock, self.isImmutable, ownsFile, mayHaveHoles) = (lock, isImmutable, owner == nil, takesTurns)
+    (self.fileSystem, self.hugePages) = (fileSystem, hugePages)
     // Stores are cheaper than calls on a kernel without large folios too.
     let stores =
       hugePages.setting != .never && !readOnly && fileSystem.overwritesInPlace && FileMapping.addressSpaceLimit == nil
@@ -183,45 +180,37 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     (mapping, self.stores) = try FileMapping.reserve(descriptor, size: size, wanted: share, writable: stores)
     // If the kernel granted less than the share, a later remap would not get more.
     capacity = mapping.capacity < share ? mapping.capacity : max(mapping.capacity, wanted)
-    // With MADV_HUGEPAGE, uncached pages are read in units of 2 MiB, which the kernel maps as huge pages (15–20 %
-    // faster random gets on a reopened file). A file that may not fit in memory does not get this advice, because each
-    // miss would read 2 MiB for one page.
-    hugeBytes = hugePages.areRequested && size <= MemoryLimit.bytes / 4 ? Int(size) : 0
+    let warmer = FileWarmer(
+      descriptor: self.descriptor, hugePages: hugePages.areRequested,
+      seesCache: !readOnly || [0, status.st_uid].contains(geteuid()))
+    if let owner {
+      cache = owner.cache
+    } else {
+      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, delaysReaders: !reservesAhead)
+    }
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
     if isImmutable { Glibc.close(descriptor) }
   }
 
-  func startReading(offset: Int, count: Int) {
-    // One page fault reads all of a small file, and only one page of a file larger than memory.
-    guard size > 2 * FileMapping.alignment, !MemoryLimit.isExceeded(by: size) else { return }
-    // These small folios would keep the 2 MiB around them from becoming a huge page.
-    if mayBeWarmed, hugePages.areRequested { return }
-    posix_fadvise(descriptor, offset, count, POSIX_FADV_WILLNEED)
+  private func adviseNewMapping() {
+    // For the mount option huge=advise. On a disk, this advice would make every miss read 2 MiB.
+    if fileSystem == .tmpfs, hugePages.areRequested { madvise(mapping.address, Int(size), MADV_HUGEPAGE) }
+    if hugePages.setting == .never { madvise(mapping.address, Int(mapping.capacity), MADV_NOHUGEPAGE) }
+    cache?.add(mapping)
+    if let stores { cache?.add(stores) }
   }
 
-  private func adviseNewMapping() {
-    if hugeBytes > 0 { madvise(mapping.address, hugeBytes, MADV_HUGEPAGE) }
-    if hugePages.setting == .never { madvise(mapping.address, Int(mapping.capacity), MADV_NOHUGEPAGE) }
-    readsSinglePages = false
-    adviseReads()
+  private func unmap(_ mapping: FileMapping?) {
+    guard let mapping else { return }
+    cache?.remove(mapping)
+    mapping.unmap()
   }
 
   /// Whether a store into the file's first `size` bytes cannot fail on a full disk. A copied file may be sparse, so
   /// this allocates its holes.
   private static func ensureBlocksAllocated(_ descriptor: Int32, _ size: UInt64) -> Bool {
     size == 0 || posix_fallocate(descriptor, 0, off_t(size)) == 0
-  }
-
-  /// Disables kernel read-ahead for a file larger than memory, where each miss would read and evict as much as 8 MiB.
-  /// Code that needs more pages requests them (`PageSource.startReading`). Called whenever the size changes.
-  private func adviseReads() {
-    let isLarge = MemoryLimit.isExceeded(by: size)
-    guard isLarge != readsSinglePages else { return }
-    readsSinglePages = isLarge
-    madvise(mapping.address, Int(mapping.capacity), isLarge ? MADV_RANDOM : MADV_NORMAL)
-    // With huge pages, a miss would still read 2 MiB.
-    if isLarge, hugeBytes > 0 { madvise(mapping.address, hugeBytes, MADV_NOHUGEPAGE) }
   }
 
   // MARK: Writing
@@ -241,7 +230,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     // Add all runs before writing any, so that a folio that this batch alone makes dense needs no write call.
     for run in runs {
       dirty.add(offset: run.offset, count: run.bytes.count) { [descriptor] in
-        let found = nt_is_dirty(descriptor, $0)
+        let found = nt_has_dirty(descriptor, Int($0), 1)
         return found < 0 ? nil : found > 0
       }
     }
@@ -447,7 +436,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
     size = newSize
     extent.withLock { $0.size = newSize }
-    adviseReads()
+    cache?.resize(to: size)
   }
 
   /// Adopts the size that a writer in another process has given the file. `capacity` does not limit it.
@@ -457,21 +446,21 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     let newSize = UInt64(found)
     if newSize > mapping.capacity { try move(to: newSize, wanted: min(newSize, 1 << 47) * 8) }
     size = newSize
-    adviseReads()
+    cache?.resize(to: size)
   }
 
   /// Returns a read-only store for the same file. It must be closed before this one.
   func readOnlyMapping(path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore {
     try FilePageStore(
       descriptor: descriptor, lock: lock, path: path, readOnly: true, reservation: options.reservation,
-      fileSystem: fileSystem, hugePages: hugePages, reservesAhead: options.reservesAhead, ownsFile: false)
+      fileSystem: fileSystem, hugePages: hugePages, reservesAhead: options.reservesAhead, owner: self)
   }
 
   /// For a writer whose turn begins. Any part of the file may hold data now, so none is filled with zeros.
   func followOtherWriter() throws(DatabaseError) {
     try followGrowth()
     extent.withLock { $0 = Extent(filled: size, size: size) }
-    if mayHaveHoles, stores != nil, !Self.ensureBlocksAllocated(descriptor, size) { stores.take()?.unmap() }
+    if mayHaveHoles, stores != nil, !Self.ensureBlocksAllocated(descriptor, size) { unmap(stores.take()) }
     mayHaveHoles = false
   }
 
@@ -489,13 +478,13 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     let most = FileMapping.addressSpaceLimit.map { FileMapping.limitedShare(grownTo: newSize, limit: $0) } ?? .max
     let new = try FileMapping.reserve(descriptor, size: newSize, wanted: min(wanted, most), writable: stores != nil)
     oldMappings.append(mapping)
-    stores?.unmap()
+    unmap(stores)
     (mapping, stores) = new
     adviseNewMapping()
   }
 
   func unmapOldMappings() {
-    for mapping in oldMappings { mapping.unmap() }
+    for mapping in oldMappings { unmap(mapping) }
     oldMappings = []
   }
 
@@ -512,20 +501,21 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
     if let failure { throw failure }
     size = newSize
-    adviseReads()
+    cache?.resize(to: size)
   }
 
   func close() {
     guard !isClosed else { return }
     isClosed = true
-    stores?.unmap()
-    mapping.unmap()
+    unmap(stores)
+    unmap(mapping)
     unmapOldMappings()
     closeDescriptors()
   }
 
   func closeDescriptors() {
     guard exchange(&ownsFile, with: false) else { return }
+    cache?.close()
     if !isImmutable { Glibc.close(descriptor) }
     lock.release()
   }

@@ -6,7 +6,7 @@ import NeedletailThreads
 import Synchronization
 
 package enum MemoryLimit {
-  /// As of the last time that a database was opened.
+  /// As of the last time that a database was opened, or its reads missed the page cache.
   static var bytes: UInt64 {
     if known.load(ordering: .relaxed) == 0 { refresh() }
     return known.load(ordering: .relaxed)
@@ -39,7 +39,7 @@ package enum MemoryLimit {
     return UInt64(limit.rlim_cur)
   }
 
-  /// A larger file does not stay in memory, so reads fetch only the pages that they need. Tests lower it.
+  /// A larger file does not stay in memory, so it is never warmed. Tests lower it.
   static let large = Atomic<UInt64>(.max)
 
   static func isExceeded(by size: UInt64) -> Bool { size > large.load(ordering: .relaxed) }

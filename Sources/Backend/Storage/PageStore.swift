@@ -58,8 +58,6 @@ package protocol PageStore: AnyObject, Sendable {
   func truncate(to size: UInt64) throws(DatabaseError)
   /// A hint that no reader or recovery needs these bytes. They will be overwritten before they are read.
   func release(offset: UInt64, count: UInt64)
-  /// A hint that these bytes are about to be read, but not their neighbours. A page fault could read 4 MiB.
-  func startReading(offset: Int, count: Int)
   /// Idempotent.
   func close()
 }
@@ -69,7 +67,6 @@ extension PageStore {
   package var growsInMemory: Bool { false }
   package var hasOldMappings: Bool { false }
   package func unmapOldMappings() {}
-  package func startReading(offset: Int, count: Int) {}
   package func restateSize() throws(DatabaseError) {}
   package var rejectsOverwrites: Bool { false }
   package var allowsBackgroundWrites: Bool { false }

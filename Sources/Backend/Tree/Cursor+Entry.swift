@@ -86,12 +86,10 @@ extension Cursor {
   @usableFromInline @inline(never) mutating func checkedEntry() throws(DatabaseError) -> RawEntry {
     let key = try storedKey
     guard key.count <= tree.source.keyMax else { return (try longKey(key), try value) }
-    guard leaf.isOverflow(Int(position.slots[position.index])), tree.source.scratch == nil, let run = try overflow
-    else {
-      return (key, try value)
-    }
-    valueAhead.willRead(position.index, of: leaf, tree.source)
-    return (key, try tree.source.storedValue(run, of: leaf.page, isRequested: true))
+    guard leaf.isOverflow(Int(position.slots[position.index])), let run = try overflow else { return (key, try value) }
+    let isRequested = readValuesAhead()
+    guard tree.source.scratch == nil else { return (key, try value) }
+    return (key, try tree.source.storedValue(run, of: leaf.page, isRequested: isRequested))
   }
 
   /// The prefix stays in the buffer while the leaf stays the same.

@@ -15,9 +15,10 @@ import Glibc
   private(set) var tree: TreeView
   /// The root's level, which is the number of branches in `path`.
   private var depth = 0
-  /// Disk read-ahead, or nil if the file fits in memory.
-  private var readAhead: ReadAhead?
-  var valueAhead = ValueAhead()
+  private var readAhead = ReadAhead()
+  private var valueAhead = ValueAhead()
+  /// The direction in which the scan has entered this leaf: 1 or -1, and 0 before its first step.
+  private var scanDirection = 0
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
   /// The last long key.
@@ -49,7 +50,6 @@ import Glibc
 
   @inline(__always) private mutating func reset() {
     depth = min(Int(tree.root.level), depthLimit - 1)
-    readAhead = tree.source.isLargerThanMemory && depth > 0 ? ReadAhead() : nil
     invalidate()
   }
 
@@ -83,6 +83,9 @@ import Glibc
   /// Fills `path`, including the leaf. Returns false if the checked path must do it.
   @inline(__always) private mutating func fastSeek(_ key: UnsafeRawBufferPointer) -> Bool {
     var pages = tree.pages(gets: 0)
+    let meter = tree.source.meter
+    let start = meter?.shouldTime(reads: 1) == true ? nt_rough_nanoseconds() : nil
+    defer { if let start { meter?.endTiming(start, reads: 1, at: nil) } }
     return withUnsafeMutablePointer(to: &path) { path in
       let steps = UnsafeMutableRawPointer(path).assumingMemoryBound(to: Step.self)
       return nt_best_descent().pointee.seek(&pages, nt_span(start: key.baseAddress, count: key.count), steps)
@@ -201,8 +204,7 @@ import Glibc
 
   @inline(__always) private mutating func endScan() {
     invalidate()
-    if readAhead != nil { readAhead = ReadAhead() }
-    (valueAhead, leavesScanned) = (ValueAhead(), 0)
+    (valueAhead, leavesScanned, scanDirection, readAhead.direction) = (ValueAhead(), 0, 0, 0)
   }
 
   @inline(__always) private mutating func enter(_ page: UnsafeRawPointer) throws(DatabaseError) {
@@ -239,24 +241,12 @@ import Glibc
   /// read-ahead before it touches the leaf.
   private mutating func descend(from start: Int, toLast: Bool, scanning: Bool = false) throws(DatabaseError) {
     for step in start..<depth {
-      if scanning, step == depth &- 1, readAhead != nil { startReadAhead(isForward: !toLast) }
+      if scanning, step == depth &- 1, tree.source.isCold { requestLeaves(toLast ? -1 : 1) }
       let page = try tree.source.child(BranchPage(path[step].page), path[step].index, level: depth &- step &- 1)
       if step == depth &- 1 { return try enter(page) }
       let branch = try checkedBranch(page)
       path[step &+ 1] = Step(page: page, index: toLast ? branch.count : 0)
     }
-  }
-
-  @inline(never) private mutating func startReadAhead(isForward: Bool) {
-    let step = depth &- 1
-    let branch = BranchPage(path[step].page)
-    guard let wanted = readAhead?.next(at: path[step].index, of: branch, isForward: isForward) else { return }
-    ReadAhead.request(tree.source, branch, wanted)
-    // Once this branch's children have all been requested, request the next branch.
-    guard step > 0, isForward ? wanted.upperBound > branch.count : wanted.lowerBound == 0 else { return }
-    let above = BranchPage(path[step &- 1].page)
-    let beside = path[step &- 1].index &+ (isForward ? 1 : -1)
-    if beside >= 0, beside <= above.count { tree.source.startReading(above.child(beside), count: 1) }
   }
 
   /// Moves to the nearest entry beyond this leaf. Leaves may be empty.
@@ -286,7 +276,7 @@ import Glibc
   /// left its first one.
   @inline(__always) private mutating func scanLeaf(_ direction: Int) {
     let (count, pageSize) = (leaf.count, tree.source.pageSize)
-    position.scanEnd = count
+    (position.scanEnd, scanDirection) = (count, direction)
     if leavesScanned < 2 {
       leaf.prefetchRecords(from: position.index, direction, pageSize: pageSize)
     }
@@ -301,9 +291,34 @@ import Glibc
     if count < 8 { tree.source.prefetchHeader(parent.child(at: 3 &* direction)) }
     let next = parent.child(at: direction)
     guard next < tree.source.limit else { return }
-    position.ahead = LeafAhead(
-      LeafPage(tree.source.address(next)), pageSize: pageSize, steps: count, mayRead: readAhead == nil)
+    position.ahead = LeafAhead(LeafPage(tree.source.address(next)), pageSize: pageSize, steps: count) {
+      if !tree.source.isCold { tree.source.observe(next) }
+      return !tree.source.isCold
+    }
     position.ahead.step(position.index)
+  }
+
+  // MARK: Reading ahead
+
+  /// Called before the entry's overflow value is read. Returns whether its pages have been requested.
+  @inline(__always) mutating func readValuesAhead() -> Bool {
+    // A single value after a seek is not yet a scan.
+    guard scanDirection != 0 else { return false }
+    if !tree.source.isCold, tree.source.scratch == nil {
+      valueAhead.willRead(position.index, of: leaf, direction: scanDirection, tree.source)
+    }
+    guard tree.source.isCold else { return false }
+    requestValues()
+    return true
+  }
+
+  @inline(never) private mutating func requestLeaves(_ direction: Int) {
+    readAhead.willEnterLeaf(LeafWalk(tree.source, path: path, depth: depth, direction: direction), tree.source)
+  }
+
+  @inline(never) private mutating func requestValues() {
+    let walk = LeafWalk(tree.source, path: path, depth: depth, direction: scanDirection)
+    readAhead.willReadValue(position.index, of: leaf, number: leavesScanned, walk, tree.source)
   }
 }
 

@@ -20,12 +20,12 @@ import CNeedletail
   init(_ anywhere: UnsafeRawPointer) { next = anywhere }
 
   /// Spreads the leaf over that many steps. `mayRead`: reading its header will not wait for the disk.
-  @inline(__always) init(_ leaf: LeafPage, pageSize: Int, steps: Int, mayRead: Bool) {
+  @inline(__always) init(_ leaf: LeafPage, pageSize: Int, steps: Int, mayRead: () -> Bool) {
     next = leaf.page
     share = Int(UInt32(truncatingIfNeeded: pageSize) / UInt32(truncatingIfNeeded: max(1, steps)))
     guard share > Self.shareMax else { return }
     share = Self.shareMax
-    guard mayRead, leaf.count > 0, leaf.isWellFormed(pageSize: pageSize) else { return }
+    guard mayRead(), leaf.count > 0, leaf.isWellFormed(pageSize: pageSize) else { return }
     let slots = leaf.page + LeafPage.slotOffset(0, count: leaf.count)
     large = (leaf.page, slots.assumingMemoryBound(to: UInt16.self), leaf.count &- 1)
   }

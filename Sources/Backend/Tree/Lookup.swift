@@ -34,7 +34,19 @@ extension TreeView {
   @inline(__always) func fastGet(_ key: UnsafeRawBufferPointer) -> nt_span {
     guard isFast(key) else { return nt_span(start: nil, count: NT_UNUSUAL) }
     var pages = pages(gets: 1)
-    return nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
+    let key = nt_span(start: key.baseAddress, count: key.count)
+    if let meter = source.meter, meter.shouldTime(reads: 1) { return Self.timedGet(&pages, key, meter) }
+    return nt_best_descent().pointee.get(&pages, key)
+  }
+
+  /// All gets of a cold reader come here. They use no hints, because a wrong guess could read a page from disk.
+  /// As a method, it would make every get copy the view.
+  @inline(never) private static func timedGet(_ pages: inout nt_pages, _ key: nt_span, _ meter: MissMeter) -> nt_span {
+    if meter.isCold { pages.bucket_count = 0 }
+    let start = nt_rough_nanoseconds()
+    let result = nt_best_descent().pointee.get(&pages, key)
+    meter.endTiming(start, reads: 1, at: result.start.map { $0 - pages.base })
+    return result
   }
 
   @inline(__always)
@@ -56,49 +68,44 @@ extension TreeView {
 
   /// Stores the value of each key, or nil, in `values`. The cache misses of up to 16 lookups overlap: they advance
   /// together one step at a time (a branch's samples, its block, the leaf's heads, the record), and each step
-  /// prefetches for the next. A caller whose recent reads were all cached can turn `readsAhead` off to save its system
-  /// calls.
+  /// prefetches for the next. For a cold reader, the disk reads overlap instead.
   package func get(
-    _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-    into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>, readsAhead: Bool = true
+    _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>
   ) throws(DatabaseError) {
-    // For a file larger than memory, the disk reads overlap too.
-    let isLarge = readsAhead && source.isLargerThanMemory
-    try withUnsafeTemporaryAllocation(of: nt_span.self, capacity: NT_BATCH) { (results) throws(DatabaseError) in
-      guard let results = results.baseAddress else { return }
-      for start in stride(from: 0, to: keys.count, by: NT_BATCH) {
-        let some = UnsafeBufferPointer(rebasing: keys[start..<min(start &+ NT_BATCH, keys.count)])
-        if isLarge { descend(some, into: results, stopsAtLeaves: true, startsReading: true) }
-        descend(some, into: results, stopsAtLeaves: false, startsReading: isLarge)
-        for i in some.indices { values[start &+ i] = try finish(results[i], some[i]) }
-      }
+    var (done, isTooLarge) = (0, false)
+    while done < keys.count {
+      let rest = Keys(rebasing: keys[done...])
+      done &+=
+        try source.isCold
+        ? getCold(rest, into: values + done, isTooLarge: &isTooLarge) : getWarm(rest, into: values + done)
     }
+    // The caller reads the values only now, when the first may have been evicted again.
+    if isTooLarge { source.meter?.state.pointee.cache?.allowReadAhead() }
   }
 
-  /// `startsReading`: starts the disk reads of the leaves or overflow values at which the lookups end.
-  @inline(__always) private func descend(
-    _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, into results: UnsafeMutablePointer<nt_span>,
-    stopsAtLeaves: Bool, startsReading: Bool
-  ) {
+  /// Gets at least the first of the keys, and returns how many.
+  @inline(__always)
+  private func getWarm(_ keys: Keys, into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>) throws(DatabaseError)
+    -> Int
+  {
     guard prefixLength >= 0 else {
-      return results.update(repeating: nt_span(start: nil, count: NT_UNUSUAL), count: keys.count)
+      values[0] = try getChecked(keys[0])
+      return 1
     }
-    for i in keys.indices {
-      results[i] = nt_span(start: keys[i].baseAddress, count: isFast(keys[i]) ? keys[i].count : NT_UNUSUAL)
-    }
-    var pages = pages(gets: stopsAtLeaves ? 0 : keys.count)
-    nt_best_descent().pointee.get_many(&pages, results, keys.count, stopsAtLeaves)
-    if startsReading { for i in keys.indices { source.startReading(results[i]) } }
-  }
-}
-
-extension PageSource {
-  @inline(never) fileprivate func startReading(_ result: nt_span) {
-    guard let start = result.start else { return }
-    if result.count == NT_SEARCHING {
-      startReading(PageID((start - base) >> shift), count: 1)
-    } else if result.count == NT_OVERFLOW, let pages = pageCount(of: OverflowReference(start)) {
-      startReading(OverflowReference(start).first, count: pages)
+    return try withUnsafeTemporaryAllocation(of: nt_span.self, capacity: NT_BATCH) { (results) throws(DatabaseError) in
+      let (results, count) = (results.baseAddress.unsafelyUnwrapped, min(keys.count, NT_BATCH))
+      for i in 0..<count {
+        results[i] = nt_span(start: keys[i].baseAddress, count: isFast(keys[i]) ? keys[i].count : NT_UNUSUAL)
+      }
+      var pages = pages(gets: count)
+      let start = source.meter?.shouldTime(reads: count) == true ? nt_rough_nanoseconds() : nil
+      nt_best_descent().pointee.get_many(&pages, results, count)
+      if let start { source.meter?.endTiming(start, reads: count, at: nil) }
+      for i in 0..<count {
+        if _slowPath(results[i].count < NT_MISSING), i > 0, source.isCold { return i }
+        values[i] = try finish(results[i], keys[i])
+      }
+      return count
     }
   }
 }

@@ -1,7 +1,6 @@
 // Resolves page references, with the checks that make a descent through a corrupt file safe.
 
 import CNeedletail
-import Glibc
 
 /// Where a tree's pages are: the mapping, and inside a write batch its scratch pages too.
 struct PageSource {
@@ -14,26 +13,14 @@ struct PageSource {
   let verified: VerifiedPages?
   /// The dirty pages of the batch, or nil for a published snapshot.
   let scratch: Unmanaged<ScratchPages>?
+  /// The reader's or the batch's. Without one, reads neither observe misses nor request pages.
+  var meter: MissMeter?
 
   /// The longest key that a page stores in full.
   @inline(__always) var keyMax: Int { PageGeometry.keyMax(pageSize: pageSize) }
 
-  /// Whether the file exceeds `MemoryLimit.large`. A page cache miss then reads only one page, unless `startReading`
-  /// has requested more.
+  /// Whether the file exceeds `MemoryLimit.large`.
   var isLargerThanMemory: Bool { MemoryLimit.isExceeded(by: UInt64(fileLimit) &<< shift) }
-
-  /// Starts reading pages from disk, without waiting for them.
-  func startReading(_ first: PageID, count: Int) {
-    guard first < fileLimit, count <= Int(fileLimit - first) else { return }
-    let start = Int(bitPattern: address(first))
-    let aligned = start & -Int(getpagesize())
-    madvise(UnsafeMutableRawPointer(bitPattern: aligned), start - aligned + count << Int(shift), MADV_WILLNEED)
-  }
-
-  /// Starts reading a page unless it has been read or written since the file was opened.
-  func startFirstRead(of id: PageID) {
-    if id < fileLimit, verified?.contains(id) == false { startReading(id, count: 1) }
-  }
 
   @inline(__always) func address(_ id: PageID) -> UnsafeRawPointer {
     base + Int(truncatingIfNeeded: UInt64(id) &<< shift)
@@ -70,6 +57,8 @@ struct PageSource {
       try verify(id, level: level, verified) { (page) in
         branch.fault(ofChild: i, page, PageGeometry(known: pageSize))
       }
+    } else {
+      observe(id)
     }
     return try page(id, level: level)
   }
@@ -79,6 +68,7 @@ struct PageSource {
   @inline(never) private func verify(
     _ id: PageID, level: Int, _ verified: VerifiedPages, _ fault: (UnsafeRawPointer) -> CorruptionReason?
   ) throws(DatabaseError) {
+    probe(id)
     let page = address(id)
     let header = PageHeader(page)
     guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
@@ -109,7 +99,7 @@ struct PageSource {
   }
 
   /// The number of pages in the file. It exceeds `limit` in a batch that has spilled.
-  private var fileLimit: PageID { scratch?._withUnsafeGuaranteedRef { $0.fileLimit } ?? limit }
+  var fileLimit: PageID { scratch?._withUnsafeGuaranteedRef { $0.fileLimit } ?? limit }
 
   /// The address of a page or run: in the memory of a spill in flight, or else in the file.
   func start(ofRun first: PageID) -> UnsafeRawPointer {
@@ -166,7 +156,7 @@ struct PageSource {
     let pages = try checkedPages(of: run)
     let page = address(run.first)
     nt_prefetch(page + (headerSize &+ Int(run.length) &- 1))
-    if !isRequested, pages > 1, isLargerThanMemory { startReading(run.first, count: pages) }
+    if !isRequested { willRead(run: run.first, pages: pages) }
     let header = PageHeader(page)
     try check(header, of: run, in: leaf)
     let value = UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))

@@ -1,56 +1,110 @@
-// Read-ahead for scans of a file that is larger than memory.
+// Read-ahead for the scans of a cold reader.
 //
-// Kernel read-ahead is disabled for such a file (`FilePageStore.adviseReads`), because it follows file order and not
-// key order. A scan instead requests the next leaves from their parent: four at first, and twice as many whenever a
-// quarter of them remain. The disk reads them in parallel, so a long scan rarely waits and a short one wastes few
-// reads.
+// The kernel's read-ahead follows the file's order, which updates make differ from the keys' order. A scan instead
+// requests the next leaves from their parents, and the next overflow values from their leaves.
+
+import CNeedletail
+
+/// How far to read ahead, in pages. It grows with what the scan has used, so a short scan wastes few reads.
+struct ScanWindow {
+  private var used = 0
+  /// The pages that have been requested and not used.
+  var ahead = 0
+
+  /// The pages to request now. It waits until half of the window is used, so that adjacent pages share a request.
+  func wanted(within sizes: ClosedRange<Int>) -> Int {
+    let size = min(max(sizes.lowerBound, used + used / 2), sizes.upperBound)
+    return 2 * ahead <= size ? size - ahead : 0
+  }
+
+  mutating func use(_ pages: Int) { (used, ahead) = (used + pages, max(0, ahead - pages)) }
+
+  /// Requested pages were evicted or skipped.
+  mutating func shrink() { (used, ahead) = (min(used, ahead) / 4, 0) }
+}
 
 struct ReadAhead {
-  init(windowMax: Int = 64) { self.windowMax = windowMax }
+  /// 1 or -1. With 0, the other fields are stale.
+  var direction = 0
+  private var leaves = ScanWindow()
+  private var values = ScanWindow()
+  /// A position: the number of leaves since the seek, and of entries since the scan entered the leaf.
+  private typealias Place = (leaf: Int, entry: Int)
+  /// The first entry whose value has not been requested, and the entry that was read last.
+  private var (front, last): (Place, Place) = ((0, 0), (-1, 0))
 
-  private let windowMax: Int
-
-  /// The page whose children or values have been requested, and the first unrequested one, counted in the scan's
-  /// direction.
-  private var page: UnsafeRawPointer?
-  private var end = 0
-  private var isForward = true
-  /// The size of the last request.
-  private var window = 2
-
-  /// The children of `branch` to request before the scan enters child `index`, or nil if none is due.
-  mutating func next(at index: Int, of branch: BranchPage, isForward: Bool) -> ClosedRange<Int>? {
-    next(at: index, of: branch.page, last: branch.count, isForward: isForward)
+  private mutating func follow(_ walk: LeafWalk) {
+    guard direction != walk.direction else { return }
+    self = ReadAhead()
+    direction = walk.direction
   }
 
-  /// The same for any page whose entries are numbered from 0 to `last`.
-  mutating func next(at index: Int, of page: UnsafeRawPointer, last: Int, isForward: Bool) -> ClosedRange<Int>? {
-    let position = isForward ? index : last - index
-    if page != self.page || isForward != self.isForward || end < position {
-      self.page = page
-      self.isForward = isForward
-      end = position
-    }
-    guard end <= last, 4 * (end - position) <= window else { return nil }
-    window = min(2 * window, windowMax)
-    let first = end
-    end = min(first + window, last + 1)
-    return isForward ? first...end - 1 : last - end + 1...last - first
-  }
-
-  /// Requests the children, with one call for each contiguous run.
-  static func request(_ source: PageSource, _ branch: BranchPage, _ children: ClosedRange<Int>) {
-    var first = branch.child(children.lowerBound)
-    var count = 1
-    for i in children.dropFirst() {
-      let id = branch.child(i)
-      if Int(id) == Int(first) + count {
-        count += 1
-      } else {
-        source.startReading(first, count: count)
-        (first, count) = (id, 1)
+  /// Called before the scan enters the leaf at which `walk` begins.
+  mutating func willEnterLeaf(_ walk: consuming LeafWalk, _ source: PageSource) {
+    follow(walk)
+    let (id, wanted) = (walk.leafID, leaves.wanted(within: source.scanWindows))
+    if wanted > 0 {
+      var requests = PageRequests(source)
+      var left = walk.skip(leaves.ahead, &requests) ? wanted : 0
+      // The branches go first, because the next requests will have to wait for them. In a streak they arrive with their
+      // regions.
+      if left > 0, source.meter?.state.pointee.streak.isActive == false {
+        walk.requestBranches(within: 2 * wanted, &requests)
       }
+      while left > 0 {
+        requests.add(walk.leafID)
+        left = left > 1 && walk.skip(1, &requests) ? left - 1 : 0
+      }
+      requests.finish()
+      leaves.ahead += wanted
     }
-    source.startReading(first, count: count)
+    leaves.use(1)
+    if source.probe(id) == .missed { leaves.shrink() }
+  }
+
+  /// Called before the scan reads the overflow value at `index` of `leaf`, which is the scan's leaf of that `number`.
+  mutating func willReadValue(
+    _ index: Int, of leaf: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
+  ) {
+    follow(walk)
+    let here = (leaf: number, entry: direction > 0 ? index : leaf.count - 1 - index)
+    guard exchange(&last, with: here) != here, let run = source.run(index, of: leaf) else { return }
+    if front <= here {
+      if values.ahead > 0 { values.shrink() }
+      front = here
+    }
+    let wanted = values.wanted(within: source.scanWindows)
+    if wanted > 0 { requestValues(wanted, from: leaf, number: number, walk, source) }
+    values.use(min(run.pages, source.windowPages))
+    if run.pages > source.windowPages { return source.probeOrRequest(run: run.first, pages: run.pages) }
+    guard source.probe(run.first) == .missed else { return }
+    source.request(run.first, count: run.pages)
+    values.shrink()
+    front = here
+  }
+
+  private mutating func requestValues(
+    _ pages: Int, from current: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
+  ) {
+    var requests = PageRequests(source)
+    defer { requests.finish() }
+    let goal = values.ahead + pages
+    var walked = number
+    // The farther half of the requested leaves is probably still on its way.
+    while front.leaf - number <= leaves.ahead / 2 {
+      guard front.leaf == number || walk.skip(front.leaf - walked, &requests),
+        let leaf = front.leaf == number ? current : walk.leaf
+      else { return }
+      walked = front.leaf
+      while front.entry < leaf.count {
+        guard values.ahead < goal else { return }
+        if let run = source.run(direction > 0 ? front.entry : leaf.count - 1 - front.entry, of: leaf) {
+          requests.add(run.first, count: min(run.pages, source.windowPages))
+          values.ahead += min(run.pages, source.windowPages)
+        }
+        front.entry += 1
+      }
+      front = (front.leaf + 1, 0)
+    }
   }
 }

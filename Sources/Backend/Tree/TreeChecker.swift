@@ -237,6 +237,7 @@ struct TreeChecker {
     }
     guard reach(run.first, count: Int(pages)) else { return }
     report.trees[report.trees.count - 1].overflowPages += pages
+    source.willRead(run: run.first, pages: Int(pages))
     let page = source.address(run.first)
     let header = PageHeader(page)
     guard header.id == run.first, header.type == PageType.overflow.rawValue else {
@@ -271,7 +272,9 @@ struct TreeChecker {
     report.trees[last].branchPages += 1
     report.trees[last].usedBytes += UInt64(branch.lower + pageSize - branch.header.upper - branch.header.garbage)
     let contents = BranchContents(branch, keyBuffer: &buffer)
+    var requested = 0
     for (i, child) in contents.children.enumerated() {
+      source.willWalk(i..<branch.count + 1, of: branch, requested: &requested)
       var below = expected
       below.level -= 1
       below.low = i > 0 ? contents.separators[i - 1] : expected.low
@@ -311,9 +314,11 @@ extension Database {
   }
 
   private func checkTrees(of snapshot: SnapshotPointer, base: UnsafeRawPointer) -> TreeChecker {
+    let meter = MissMeter(cache)
+    defer { meter.free() }
     let source = PageSource(
       base: base, shift: geometry.shift, pageSize: geometry.pageSize, limit: snapshot.pointee.limit, verified: nil,
-      scratch: nil)
+      scratch: nil, meter: meter)
     var checker = TreeChecker(
       source: source, geometry: geometry, transaction: snapshot.pointee.transaction.load(ordering: .relaxed))
     for i in 0..<snapshot.pointee.treeCount where snapshot.pointee.labels[i] != .none {

@@ -85,7 +85,9 @@ private struct PackedStatistics {
     if level == 0 { return try addLeaf(page) }
     let branch = try source.branch(page)
     var first: UInt32?
+    var requested = 0
     for i in 0...branch.count {
+      source.willWalk(i..<branch.count + 1, of: branch, requested: &requested)
       let packedID = try add(try source.child(branch, i, level: level - 1), level: level - 1)
       first = first ?? packedID
     }
@@ -153,7 +155,11 @@ extension TreeStatistics {
     }
     let branch = try source.branch(page)
     add(branch, source)
-    for i in 0...branch.count { try add(source, try source.child(branch, i, level: level - 1), level: level - 1) }
+    var requested = 0
+    for i in 0...branch.count {
+      source.willWalk(i..<branch.count + 1, of: branch, requested: &requested)
+      try add(source, try source.child(branch, i, level: level - 1), level: level - 1)
+    }
   }
 
   fileprivate mutating func add(_ branch: BranchPage, _ source: PageSource) {

@@ -48,28 +48,25 @@ package struct TreeView {
   }
 
   /// Whether the tree has `key`. Reads and verifies no value, unless it holds the rest of a long key.
-  ///
-  /// Among large values the tree's pages lie far apart, and a page fault would read the megabytes around each.
-  /// `readsLittle` reads such a page alone, which keeps its surroundings from being cached as a huge page.
-  package func contains(_ key: UnsafeRawBufferPointer, readsLittle: Bool = true) throws(DatabaseError) -> Bool {
+  package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard key.count <= source.keyMax else { return try find(long: key).isFound }
     let result = fastGet(key).count
     guard result == NT_UNUSUAL else { return result != NT_MISSING }
-    return try findChecked(key, readsSinglePages: readsLittle && root.live < source.limit) != nil
+    return try findChecked(key) != nil
   }
 
   /// The checked path of `get`, which handles every case and reports every error.
   @inline(never)
   func getChecked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     guard key.count <= source.keyMax else { return try getLong(key) }
-    guard let (leaf, index) = try findChecked(key, readsSinglePages: false) else { return nil }
+    guard let (leaf, index) = try findChecked(key) else { return nil }
     return try source.value(of: leaf, index)
   }
 
   /// `visit` gets the level of each branch on the way, and the index of the chosen child.
   @inline(__always)
   func findChecked(
-    _ key: UnsafeRawBufferPointer, readsSinglePages: Bool, visit: (_ level: Int, _ child: Int) -> Void = { _, _ in }
+    _ key: UnsafeRawBufferPointer, visit: (_ level: Int, _ child: Int) -> Void = { _, _ in }
   ) throws(DatabaseError) -> (leaf: LeafPage, index: Int)? {
     guard root.page != 0, let bytes = key.baseAddress, key.count > 0 else { return nil }
     let length = key.count
@@ -85,7 +82,6 @@ package struct TreeView {
       visit(level, child)
       level &-= 1
       source.prefetchHeader(branch.child(child))
-      if readsSinglePages { source.startFirstRead(of: branch.child(child)) }
       page = try source.child(branch, child, level: level)
     }
     let leaf = LeafPage(page)

@@ -88,7 +88,9 @@ extension WriteBatch {
     _ branch: BranchPage, _ children: Range<Int>, _ dropped: inout DroppedPages
   ) throws(DatabaseError) {
     let level = branch.level - 1
+    var requested = 0
     for i in children {
+      source.willWalk(i..<children.upperBound, of: branch, requested: &requested)
       let id = branch.child(i)
       let page = try source.page(id, level: level)
       if id & dirtyBit == 0, !mutant(.rangeDeletionUnchecked) {

@@ -47,7 +47,7 @@ extension WriteBatch {
   private func descendToEntry(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition? {
     try beginDescent(tree)
     let (path, depth) = (path, depth)
-    let found = try view(tree).findChecked(key, readsSinglePages: false) { path[depth &- $0].index = $1 }
+    let found = try view(tree).findChecked(key) { path[depth &- $0].index = $1 }
     guard let found else { return nil }
     var (id, page) = try writableRoot(tree)
     for step in 0..<depth {

@@ -8,6 +8,7 @@ extension WriteBatch {
   /// The header names the page's tree, and a descent to its first key or separator passes through the page.
   func move(_ id: PageID) throws(DatabaseError) {
     guard id < limit, isLive(id) else { return }
+    source.observe(id)
     let page = source.address(id)
     let header = PageHeader(page)
     let level = header.level

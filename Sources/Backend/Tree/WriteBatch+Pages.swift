@@ -53,6 +53,7 @@ extension WriteBatch {
       try checkAgainstAncestors(of: own, childOf: step)
       published = own
     } else {
+      source.observe(child)
       published = try source.page(child, level: branch.view.level - 1)
       try check(published, childOf: step)
     }

@@ -34,7 +34,7 @@ extension WriteBatch {
   package func prefetch(_ tree: TreeID, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>) {
     guard isOpen, Int(tree.raw) < catalog.roots.count, catalog.roots[Int(tree.raw)].level > 0 else { return }
     let root = catalog.roots[Int(tree.raw)]
-    let isLarge = source.isLargerThanMemory
+    if source.isCold { TreeView(source: source, root: root).request(keys, withValues: false) }
     expected.removeAll()
     withUnsafeTemporaryAllocation(of: PageID.self, capacity: Self.prefetchMax) { pages in
       for first in stride(from: 0, to: keys.count, by: Self.prefetchMax) {
@@ -43,7 +43,6 @@ extension WriteBatch {
         for level in stride(from: Int(root.level), to: 0, by: -1) { step(level, some, pages) }
         for id in pages[..<some.count] where id != 0 && id < limit && id != expected.pages.last {
           expected.pages.append(id)
-          if isLarge { source.startReading(id, count: 1) }
         }
       }
     }

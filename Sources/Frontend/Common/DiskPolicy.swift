@@ -1,22 +1,13 @@
-// Decides how a reactor serves gets, from how much it has recently read from the disk. The modes `readsAhead` and
-// `waits` cost system calls for each get. A cached working set therefore uses neither, however large the file is.
+// Decides whether a reactor checks that a get's pages are in memory, from how much it has recently read from the disk.
+// The check costs system calls for each get. A cached working set therefore does without it, however large the file is.
 
 struct DiskPolicy {
-  enum Mode {
-    /// The pages are assumed to be in memory.
-    case cached
-    /// A group of gets prefetches all its pages at once.
-    case readsAhead
-    /// A get whose pages are not in memory waits off the reactor, because other connections would wait behind it.
-    case waits
-  }
-
   private static var window_ns: UInt64 { 50_000_000 }
-  /// Below this many page reads per window, the mode is `cached`. So few reads block the reactor for less time than the
-  /// system calls of the other modes take.
+  /// Fewer page reads in a window block the reactor for less time than the checks would take.
   private static var pagesMin: UInt64 { 10 }
 
-  private(set) var mode = Mode.cached
+  /// A get whose pages are not in memory waits off the reactor, because other connections would wait behind it.
+  private(set) var waits = false
   private var start_ns: UInt64 = 0
   private var pagesAtStart: UInt64 = 0
 
@@ -25,7 +16,7 @@ struct DiskPolicy {
   /// Ends a window. `pages` is the running total of pages that the reactor has read from the disk or had fetched.
   mutating func update(now_ns: UInt64, pages: UInt64, connections: Int) {
     let isReading = (pages - pagesAtStart) >= Self.pagesMin * ((now_ns - start_ns) / Self.window_ns)
-    mode = !isReading ? .cached : connections > 1 ? .waits : .readsAhead
+    waits = isReading && connections > 1
     (start_ns, pagesAtStart) = (now_ns, pages)
   }
 }

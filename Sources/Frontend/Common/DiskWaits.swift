@@ -1,5 +1,6 @@
 // Gets whose pages are not in memory. They wait in a `WaitingCalls`, like reads that wait for ReadIndex, while a thread
 // fetches the pages.
+import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
@@ -23,7 +24,6 @@ struct DiskWaits {
   private var keys: [[UInt8]] = []
   private var fetchedKeys: UInt64 = 0
 
-  var readsAhead: Bool { policy.mode != .cached }
   var fetchedTicket: UInt64 { fetcher?.fetchedTicket ?? 0 }
 
   func free() {
@@ -34,8 +34,8 @@ struct DiskWaits {
   @inline(__always)
   mutating func turn(now_ns: UInt64, connections: Int) {
     guard _slowPath(policy.isDue(now_ns)) else { return }
-    policy.update(now_ns: now_ns, pages: blocksReadByThread() / 8 + fetchedKeys, connections: connections)
-    isOn = policy.mode == .waits
+    policy.update(now_ns: now_ns, pages: UInt64(ThreadReads().bytes / 4096) + fetchedKeys, connections: connections)
+    isOn = policy.waits
   }
 
   @inline(__always)

@@ -69,7 +69,7 @@ struct GetGroup<Request> {
     let view = calls.view()
     revision = view.word(StoreWord.revision)
     return calls.server.find(
-      view, UnsafeBufferPointer(start: keys, count: count), into: records, readsAhead: calls.disk.readsAhead)
+      view, UnsafeBufferPointer(start: keys, count: count), into: records)
   }
 }
 

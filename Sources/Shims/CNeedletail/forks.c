@@ -27,6 +27,12 @@ HIDDEN void nt_delay_forks(void) {
   if (depth++ == 0) pthread_rwlock_rdlock(&gate);
 }
 
+HIDDEN int nt_try_delay_forks(void) {
+  const int error = depth == 0 ? pthread_rwlock_tryrdlock(&gate) : 0;
+  if (error == 0) depth++;
+  return error;
+}
+
 HIDDEN void nt_allow_forks(void) {
   if (--depth == 0) pthread_rwlock_unlock(&gate);
 }

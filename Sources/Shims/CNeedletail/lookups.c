@@ -92,7 +92,7 @@ NT_INLINE void step_all_down(Pages *pages, Lookup *lookups, size_t count, long l
   for (Lookup **next = waiting; next < last; next++) step_to_child(pages, *next, level, NULL, way);
 }
 
-NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, bool stops_at_leaves, Way way) {
+NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, Way way) {
   way.is_batch = true;
   Lookup lookups[NT_BATCH];
   uint64_t words[NT_BATCH];
@@ -102,11 +102,6 @@ NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, bool stops_at_l
   }
   for (long level = pages->level; level > 1; level--) step_all_down(pages, lookups, count, level, way);
   if (pages->level > 0) step_all_down(pages, lookups, count, 1, way);
-  if (unlikely(stops_at_leaves)) {
-    EACH_SEARCHING(lookup) lookup->result.start = lookup->page;
-    for (size_t i = 0; i < count; i++) spans[i] = lookups[i].result;
-    return;
-  }
   EACH_SEARCHING(lookup) step_to_entry(pages, lookup, way);
   for (Lookup *lookup = lookups; lookup < lookups + count; lookup++, spans++) {
     if (lookup->result.count == NT_SEARCHING) step_to_record(pages, lookup, way);
@@ -129,8 +124,8 @@ NT_INLINE void get_many(Pages *pages, Span *spans, size_t count, bool stops_at_l
     return get(pages, key, false, way);                                                                                \
   }                                                                                                                    \
   attributes static Span get_##way(Pages *pages, Span key) { return get(pages, key, true, way); }                      \
-  attributes static void get_many_##way(Pages *pages, Span *spans, size_t count, bool stops_at_leaves) {               \
-    get_many(pages, spans, count, stops_at_leaves, way);                                                               \
+  attributes static void get_many_##way(Pages *pages, Span *spans, size_t count) {                                     \
+    get_many(pages, spans, count, way);                                                                                \
   }                                                                                                                    \
   attributes static bool seek_##way(Pages *pages, Span key, struct nt_path_step *path) {                               \
     return seek(pages, key, path, way);                                                                                \

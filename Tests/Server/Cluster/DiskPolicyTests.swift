@@ -15,27 +15,27 @@ struct DiskPolicyTests {
 
   @Test func getsThatMissThePageCacheMoveOffTheReactorOnlyIfItServesOtherConnections() {
     var policy = DiskPolicy()
-    #expect(policy.mode == .cached)
+    #expect(!policy.waits)
     policy.update(now_ns: window_ns, pages: 10, connections: 1)
-    #expect(policy.mode == .readsAhead)
+    #expect(!policy.waits)
     policy.update(now_ns: 2 * window_ns, pages: 20, connections: 2)
-    #expect(policy.mode == .waits)
+    #expect(policy.waits)
   }
 
   @Test func getsMoveBackToTheReactorOnceASamplingIntervalHasFewPageReadsFromDisk() {
     var policy = DiskPolicy()
     policy.update(now_ns: window_ns, pages: 1_000, connections: 2)
-    #expect(policy.mode == .waits)
+    #expect(policy.waits)
     policy.update(now_ns: 2 * window_ns, pages: 1_009, connections: 2)
-    #expect(policy.mode == .cached)
+    #expect(!policy.waits)
   }
 
   /// An idle reactor updates late, and must not take the pages of that long time for a burst.
   @Test func theRateOfDiskReadsNotTheirCountDecidesWhetherGetsMoveOffTheReactor() {
     var policy = DiskPolicy()
     policy.update(now_ns: 10 * window_ns, pages: 99, connections: 2)
-    #expect(policy.mode == .cached)
+    #expect(!policy.waits)
     policy.update(now_ns: 20 * window_ns, pages: 199, connections: 2)
-    #expect(policy.mode == .waits)
+    #expect(policy.waits)
   }
 }

@@ -197,9 +197,9 @@ static inline uint32_t nt_file_system(int fd) {
   return fstatfs(fd, &status) == 0 ? (uint32_t)status.f_type : 0;
 }
 
-/// Whether the page cache holds the byte at `offset` in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5.
-static inline int nt_is_dirty(int fd, uint64_t offset) {
-  uint64_t range[2] = {offset, 1};
+/// Whether the page cache holds any of these bytes in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5.
+static inline int nt_has_dirty(int fd, long offset, long count) {
+  uint64_t range[2] = {(uint64_t)offset, (uint64_t)count};
   struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
   return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
 }

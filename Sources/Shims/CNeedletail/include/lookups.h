@@ -47,7 +47,7 @@ enum {
   NT_UNUSUAL = -2,
   /// The value is in an overflow run, and `start` points to its reference.
   NT_OVERFLOW = -3,
-  /// The lookup has come as far as the page at `start`.
+  /// The lookup goes on. This is never a result.
   NT_SEARCHING = -4,
 };
 
@@ -60,9 +60,8 @@ struct nt_path_step {
 /// The descent, compiled for one instruction set.
 struct nt_descent {
   struct nt_span (*_Nonnull get)(const struct nt_pages *_Nonnull pages, struct nt_span key);
-  /// Replaces each key with its result. Codes stay. With `stops_at_leaves`, it touches no leaf below the root.
-  void (*_Nonnull get_many)(
-      const struct nt_pages *_Nonnull pages, struct nt_span *_Nonnull spans, size_t count, bool stops_at_leaves);
+  /// Replaces each key with its result. Codes stay.
+  void (*_Nonnull get_many)(const struct nt_pages *_Nonnull pages, struct nt_span *_Nonnull spans, size_t count);
   /// Fills `path` from the root to the leaf, whose index is that of the first entry not less than the key. Returns
   /// false in place of NT_UNUSUAL, and for a key without the tree's prefix. It uses no hints.
   bool (*_Nonnull seek)(const struct nt_pages *_Nonnull pages, struct nt_span key, struct nt_path_step *_Nonnull path);

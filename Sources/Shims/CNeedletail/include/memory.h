@@ -4,13 +4,43 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 static inline void nt_prefetch(const void *_Nonnull address) { __builtin_prefetch(address, 0, 3); }
 
 /// Into the second-level cache, for bytes that are not needed at once.
 static inline void nt_prefetch_far(const void *_Nonnull address) { __builtin_prefetch(address, 0, 2); }
+
+/// A load that the compiler keeps. Unlike a prefetch, it takes a page fault.
+static inline void nt_touch(const void *_Nonnull address) { (void)*(const volatile char *)address; }
+
+/// A clock for telling a page fault from a load. Its rate may be off by a factor of 2, but it needs no system call
+/// whatever the kernel's clock source, and does not wait for earlier loads.
+static inline long nt_rough_nanoseconds(void) {
+#if defined(__x86_64__)
+  return (long)(__builtin_ia32_rdtsc() >> 1);
+#elif defined(__aarch64__)
+  uint64_t ticks, hertz;
+  __asm__ volatile("mrs %0, cntvct_el0; mrs %1, cntfrq_el0" : "=r"(ticks), "=r"(hertz) : : "memory");
+  return (long)(ticks * (1000000000 / (hertz | 1) ?: 1));
+#else
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return now.tv_sec * 1000000000 + now.tv_nsec;
+#endif
+}
+
+/// Removes the pages and the page table of an aligned part of a shared file mapping. Other threads may go on using it.
+static inline void nt_unmap_pages(void *_Nonnull start, size_t count) {
+  enum { MAY_MOVE = 1, DONT_UNMAP = 4 };
+  if (madvise(start, count, MADV_DONTNEED) != 0) return;
+  // Kernels before Linux 6.14 keep the empty table. This moves it to a new mapping, and leaves the old one in place.
+  const long moved = syscall(SYS_mremap, start, count, count, (long)(MAY_MOVE | DONT_UNMAP), NULL);
+  if (moved != -1) syscall(SYS_munmap, moved, count);
+}
 
 /// string.h declares memmem only with _GNU_SOURCE.
 const void *_Nullable nt_memmem(const void *_Nonnull bytes, size_t count, const void *_Nonnull wanted, size_t wanted_count)

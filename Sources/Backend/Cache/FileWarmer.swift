@@ -1,0 +1,90 @@
+// Reads one region of a database file into the page cache, as a huge page if those are requested.
+//
+// It faults the region in through a mapping of its own. `readahead` would create small folios, and with the advice for
+// huge pages on the database's mapping, every miss would read 2 MiB.
+
+import CNeedletail
+import Glibc
+import Synchronization
+
+/// Any number of threads may use it.
+struct FileWarmer: ~Copyable {
+  private static var regionBytes: Int { WarmingPlan.regionBytes }
+  /// MADV_POPULATE_READ, since Linux 5.14. Unlike a load, it fails without a signal if the file has shrunk.
+  private static var populate: Int32 { 22 }
+  /// MADV_COLLAPSE, which copies small folios into a huge one, even if other processes have mapped them. Few kernels do
+  /// that for files.
+  private static var collapse: Int32 { 25 }
+
+  let descriptor: Int32
+  let hugePages: Bool
+  /// To a process that could not write the file, `mincore` reports every page as cached.
+  let seesCache: Bool
+  /// Whether a read has created a huge page, so that reading a cached region again is worthwhile.
+  private let hasMadeHugePage = Atomic(false)
+
+  init(descriptor: Int32, hugePages: Bool, seesCache: Bool) {
+    (self.descriptor, self.hugePages, self.seesCache) = (descriptor, hugePages, seesCache)
+  }
+
+  /// Reads `count` bytes of the step's region. `unmap` removes the region's pages from the process's other mappings.
+  func warm(_ step: WarmingPlan.Step, count: Int, unmap: () -> Void) {
+    let offset = step.region * Self.regionBytes
+    guard count > 0, let mapping = map(offset) else { return }
+    defer { mapping.unmap() }
+    let start = mapping.address
+    let cached = seesCache ? cachedBytes(start, count) : nil
+    if cached == count, !(hugePages && step.isForGood) { return }
+    // Without this advice, the kernel would read beyond the region, in ever larger folios.
+    madvise(start, Self.regionBytes, MADV_RANDOM)
+    // Dropping dirty pages would start their writeback, which checkpoints pace.
+    let canBeHuge =
+      hugePages && count == Self.regionBytes && (cached == 0 || nt_has_dirty(descriptor, offset, count) != 1)
+      && madvise(start, count, MADV_HUGEPAGE) == 0
+    let keeps = !canBeHuge || cached ?? 0 > count / 2
+    if keeps, cached != count { requestPages(start, count) }
+    if !keeps, cached != 0 { dropSmallFolios(offset, unmap) }
+    let isHuge = fill(start, offset: offset, count: count)
+    guard canBeHuge else { return }
+    if isHuge, !keeps { hasMadeHugePage.store(true, ordering: .relaxed) }
+    if !isHuge, step.isForGood, madvise(start, count, Self.collapse) != 0, hasMadeHugePage.load(ordering: .relaxed) {
+      nt_unmap_pages(start, count)
+      dropSmallFolios(offset, unmap)
+      _ = fill(start, offset: offset, count: count)
+    }
+    // A page table that is left from small folios would keep a reader from mapping the huge page as one.
+    if cached != 0, step.isForGood { unmap() }
+  }
+
+  /// Whether much of the region is known to be missing from the cache.
+  func isEvicted(_ region: Int, count: Int) -> Bool {
+    guard seesCache, count > 0, let mapping = map(region * Self.regionBytes) else { return false }
+    defer { mapping.unmap() }
+    return cachedBytes(mapping.address, count) < count / 2
+  }
+
+  private func map(_ offset: Int) -> FileMapping? {
+    try? FileMapping(descriptor, capacity: UInt64(Self.regionBytes), writable: false, offset: offset)
+  }
+
+  /// One small folio keeps its region from becoming a huge page. The kernel drops only folios that nobody has mapped,
+  /// and that lie wholly inside the range. So a call for each half spares a huge page.
+  private func dropSmallFolios(_ offset: Int, _ unmap: () -> Void) {
+    unmap()
+    let half = Self.regionBytes / 2
+    for i in 0..<2 { posix_fadvise(descriptor, offset + i * half, half, POSIX_FADV_DONTNEED) }
+  }
+
+  /// Waits until the bytes are cached. Returns whether they are one huge page, which takes one fault instead of dozens.
+  private func fill(_ start: UnsafeMutableRawPointer, offset: Int, count: Int) -> Bool {
+    let before = ThreadReads()
+    if madvise(start, count, Self.populate) == 0 { return ThreadReads().faults - before.faults <= 2 }
+    withUnsafeTemporaryAllocation(byteCount: requestBytesMax, alignment: 1) { buffer in
+      for position in stride(from: offset, to: offset + count, by: buffer.count) {
+        // A part that cannot be read stays cold. The read that needs it reports the error.
+        _ = pread(descriptor, buffer.baseAddress, buffer.count, position)
+      }
+    }
+    return false
+  }
+}

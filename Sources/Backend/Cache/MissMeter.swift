@@ -1,0 +1,122 @@
+// Measures one reader's page cache misses for its `MissPolicy`, and reports them to the file's `PageCache`.
+
+import CNeedletail
+import Glibc
+
+/// What the calling thread has read from any disk so far.
+package struct ThreadReads: Equatable {
+  /// Includes requested pages. Some kernels and file systems do not count them.
+  package let bytes: Int
+  /// The page faults that have waited for a read, whoever started it.
+  let waits: Int
+  /// All page faults.
+  let faults: Int
+
+  package init() {
+    var usage = rusage()
+    // RUSAGE_THREAD, which Glibc exports only with _GNU_SOURCE.
+    getrusage(1, &usage)
+    (bytes, waits, faults) = (usage.ru_inblock &* 512, usage.ru_majflt, usage.ru_majflt &+ usage.ru_minflt)
+  }
+
+  /// Whether the thread has neither read nor waited in between.
+  package static func == (a: Self, b: Self) -> Bool { a.bytes == b.bytes && a.waits == b.waits }
+}
+
+/// A trivial handle. One thread at a time uses it, and its owner calls `free`.
+struct MissMeter {
+  struct State {
+    var policy = MissPolicy()
+    /// Nil unless the store is a file on a disk.
+    let cache: PageCache?
+    /// The kernel's last answer.
+    fileprivate var reads: ThreadReads?
+    fileprivate var countsBytes = false
+    fileprivate(set) var streak = Streak()
+    /// The system calls that have requested pages.
+    var requests = 0
+  }
+
+  enum Outcome {
+    case fast
+    /// The cause is unknown, or the page was already on its way.
+    case slow
+    /// The page was neither cached nor requested.
+    case missed
+  }
+
+  let state: UnsafeMutablePointer<State>
+
+  init(_ cache: PageCache?) {
+    state = .allocateCacheLines()
+    state.initialize(to: State(cache: cache))
+  }
+
+  func free() { state.deinitialize(count: 1).deallocate() }
+
+  @inline(__always) var isCold: Bool { state.pointee.policy.isCold }
+
+  var latency_ns: Int { state.pointee.policy.latency_ns }
+
+  @inline(__always) func shouldTime(reads: Int) -> Bool { _slowPath(state.pointee.policy.shouldTime(reads: reads)) }
+
+  /// Times a load from the file's mapping.
+  @inline(never) func probe(_ base: UnsafeRawPointer, offset: Int) -> Outcome {
+    let start = nt_rough_nanoseconds()
+    nt_touch(base + offset)
+    return endTiming(start, reads: 1, at: offset)
+  }
+
+  /// Ends the timing of reads that began at `start`, a value of `nt_rough_nanoseconds`. `offset`: where in the file
+  /// they have ended, if that is known.
+  @inline(__always) @discardableResult func endTiming(_ start: Int, reads: Int, at offset: Int?) -> Outcome {
+    let took_ns = nt_rough_nanoseconds() &- start
+    if state.pointee.policy.shouldAsk(reads: reads, took_ns: took_ns) {
+      return ask(reads: reads, took_ns: took_ns, at: offset)
+    }
+    return took_ns < MissPolicy.slow_ns ? .fast : .slow
+  }
+
+  @inline(never) private func ask(reads: Int, took_ns: Int, at offset: Int?) -> Outcome {
+    guard state.pointee.cache != nil, let before = state.pointee.reads else {
+      if state.pointee.cache != nil { state.pointee.reads = ThreadReads() }
+      return .slow
+    }
+    guard account(since: before, reads: reads, pages: reads, at: offset) else { return .slow }
+    if reads == 1 { state.pointee.policy.noteLatency(took_ns) }
+    return .missed
+  }
+
+  /// Accounts for reads or requests of that many pages. Returns whether they have started a disk read.
+  @discardableResult func account(since before: ThreadReads, reads: Int, pages: Int, at offset: Int?) -> Bool {
+    let now = ThreadReads()
+    state.pointee.reads = now
+    // `before` may include other files, or be another thread's.
+    let read = min(pages, (abs(now.bytes &- before.bytes) + 4095) / 4096)
+    let misses = max(read, min(pages, abs(now.waits &- before.waits)))
+    state.pointee.policy.note(misses: misses, in: reads)
+    if read > 0 { state.pointee.countsBytes = true }
+    if state.pointee.countsBytes ? read > 0 : misses > 0 {
+      let region = offset.map { $0 / WarmingPlan.regionBytes }
+      state.pointee.cache?.note(.init(region: region, reads: min(reads, misses), pages: misses, latency_ns: latency_ns))
+    }
+    return read > 0
+  }
+
+  /// If the reader's requests follow the file's order, reads the regions with these bytes, and returns true. Huge pages
+  /// take less than half of the CPU time of small ones.
+  func readInRegions(_ bytes: Range<Int>) -> Bool {
+    guard let cache = state.pointee.cache, let (regions, direction) = state.pointee.streak.extend(by: bytes) else {
+      return false
+    }
+    for region in regions {
+      guard let hasRead = cache.stream(region, direction: direction) else {
+        state.pointee.streak = Streak()
+        return false
+      }
+      // Another thread may have done the reading.
+      if hasRead { state.pointee.policy.note(misses: WarmingPlan.regionBytes / 4096, in: 1) }
+    }
+    return true
+  }
+}

@@ -1,0 +1,211 @@
+// Manages the kernel's cache of one database file: the advice for its mappings, and the threads that warm it.
+//
+// While reads miss, the mappings have MADV_RANDOM, so that a fault reads one page instead of up to 8 MiB. A cached file
+// does without that advice, because under it a read does not protect a page from eviction.
+
+import CNeedletail
+import Glibc
+import NeedletailThreads
+
+/// Unchecked Sendable: `monitor` guards all variables. Nobody holds it while waiting for the disk.
+final class PageCache: @unchecked Sendable {
+  /// The first page fault may read all of a file of this size.
+  private static var smallFileBytes: Int { 512 << 10 }
+  /// With less memory, the regions of a few scans could evict each other.
+  private static var streamingMemoryMin: UInt64 { 128 << 20 }
+
+  private let monitor = Monitor()
+  private let warmer: FileWarmer
+  /// False for a server, whose threads have other clients.
+  private let delaysReaders: Bool
+  /// A forked child has none of the threads, and may have inherited a locked monitor.
+  private let home = HomeProcess.mark()
+  private var plan = WarmingPlan()
+  /// The mappings that are safe to advise.
+  private var mappings: [FileMapping] = []
+  private var size: Int
+  private var readsSinglePages = false
+  private var (threads, stepsInProgress, isClosed) = (0, 0, false)
+  /// Whether a step has used the disk since the last call of `stream`.
+  private var hasRead = false
+  private var limitExpiry_ns: UInt64 = 0
+
+  /// Nothing may have been read through `mapping` yet. `add` must follow.
+  init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, delaysReaders: Bool) {
+    self.warmer = warmer
+    (self.size, self.delaysReaders) = (Int(size), delaysReaders)
+    guard size > Self.smallFileBytes else { return }
+    let seemsCached =
+      self.warmer.seesCache && (0..<4).allSatisfy { cachedBytes(mapping.address + self.size / 15 * 4 * $0, 1) == 1 }
+    readsSinglePages = !seemsCached || !fits
+    // Covers the meta pages of every page size.
+    if !seemsCached { requestPages(mapping.address, requestBytesMax) }
+  }
+
+  private var fits: Bool { !MemoryLimit.isExceeded(by: UInt64(size)) }
+  private var regions: Int { (size + WarmingPlan.regionBytes - 1) / WarmingPlan.regionBytes }
+
+  private func bytes(of region: Int) -> Int { min(WarmingPlan.regionBytes, size - region * WarmingPlan.regionBytes) }
+
+  // MARK: The store
+
+  func add(_ mapping: FileMapping) {
+    monitor.locked {
+      mappings.append(mapping)
+      if readsSinglePages { advise(mapping) }
+    }
+  }
+
+  /// Must precede the unmapping, after which advice could hit other memory.
+  func remove(_ mapping: FileMapping) {
+    if home.isHere { monitor.locked { mappings.removeAll { $0.address == mapping.address } } }
+  }
+
+  func resize(to newSize: UInt64) {
+    monitor.locked {
+      size = Int(newSize)
+      if !fits { setReadsSinglePages(true) }
+    }
+  }
+
+  /// Waits for the steps in progress. The descriptor is not used afterwards.
+  func close() {
+    guard home.isHere else { return }
+    monitor.locked {
+      isClosed = true
+      while stepsInProgress > 0 { monitor.wait() }
+    }
+  }
+
+  // MARK: Advice
+
+  /// Enables the kernel's read-ahead until the next observed miss, for reads that the engine cannot request.
+  func allowReadAhead() { if home.isHere { monitor.locked { setReadsSinglePages(false) } } }
+
+  private func setReadsSinglePages(_ wanted: Bool) {
+    if exchange(&readsSinglePages, with: wanted) != wanted { mappings.forEach(advise) }
+  }
+
+  private func advise(_ mapping: FileMapping) {
+    if !mapping.isWritable {
+      madvise(mapping.address, Int(mapping.capacity), readsSinglePages ? MADV_RANDOM : MADV_NORMAL)
+    }
+  }
+
+  // MARK: Readers
+
+  func note(_ miss: WarmingPlan.Miss) {
+    guard enterAsReader() else { return }
+    defer { leave() }
+    let now_ns = monotonicNanoseconds()
+    if now_ns >= limitExpiry_ns {
+      // The cause may be a lower limit.
+      MemoryLimit.refresh()
+      limitExpiry_ns = now_ns + 250_000_000
+    }
+    if fits {
+      plan.note(miss, regions: regions, now_ns: now_ns)
+    } else {
+      plan.cancelPass()
+    }
+    setReadsSinglePages(!plan.isWarm)
+    startThreads()
+    let end_ns = now_ns + (delaysReaders ? plan.delay_ns(after: miss) : 0)
+    while plan.isPassing, threads > 0, monotonicNanoseconds() < end_ns { monitor.wait(until_ns: end_ns) }
+  }
+
+  /// Reads a region for a scan, and starts reading the one after the next. Returns whether the disk has been in use, or nil if the
+  /// scan must request its pages.
+  func stream(_ region: Int, direction: Int) -> Bool? {
+    guard warmer.hugePages, MemoryLimit.bytes >= Self.streamingMemoryMin, enterAsReader() else { return nil }
+    defer { leave() }
+    guard !isClosed, !plan.isPaused(at: monotonicNanoseconds()) else { return nil }
+    if 0..<regions ~= region + 2 * direction { plan.readAhead(region + 2 * direction) }
+    startThreads()
+    take(WarmingPlan.Step(region: region, isForGood: false), earlier: nil)
+    return exchange(&hasRead, with: false)
+  }
+
+  /// Begins a pass without waiting for misses, unless the file would take more than half of the memory.
+  func startWarming() {
+    guard enterAsReader() else { return }
+    defer { leave() }
+    guard size <= MemoryLimit.bytes / 2 else { return }
+    plan.beginPass(regions: regions)
+    startThreads()
+  }
+
+  /// Returns when no thread warms the file.
+  func awaitWarming() { monitor.locked { while threads > 0 { monitor.wait() } } }
+
+  /// A reader may hold the database's locks, and so must not wait for a fork. It then does without the cache.
+  private func enterAsReader() -> Bool {
+    guard home.isHere, Forks.tryDelay() else { return false }
+    monitor.lock()
+    return true
+  }
+
+  private func leave() {
+    monitor.unlock()
+    Forks.allow()
+  }
+
+  // MARK: Warming, under the monitor
+
+  /// Nobody joins the threads, because closing delays forks, and a thread may be waiting for one.
+  private func startThreads() {
+    for _ in 0..<min(max(0, plan.threadsMax - threads), plan.stepCount) where !isClosed {
+      guard !Allocation.isLimited || Allocation.hasRoomForThread, let thread = try? Thread("warm", { self.run() })
+      else {
+        break
+      }
+      thread.detach()
+      threads += 1
+    }
+    // Without threads, each miss takes a step.
+    if threads == 0 { _ = takeNextStep() }
+  }
+
+  private func run() {
+    var goesOn = true
+    while goesOn {
+      Forks.delay()
+      monitor.lock()
+      goesOn = takeNextStep()
+      if !goesOn { threads -= 1 }
+      monitor.signal()
+      leave()
+    }
+  }
+
+  private func takeNextStep() -> Bool {
+    guard !isClosed, let (step, earlier) = plan.next() else { return false }
+    take(step, earlier: earlier)
+    return true
+  }
+
+  /// Releases the monitor while it reads.
+  private func take(_ step: WarmingPlan.Step, earlier: Int?) {
+    guard !isClosed else { return }
+    let (count, earlierCount) = (bytes(of: step.region), earlier.map(bytes) ?? 0)
+    stepsInProgress += 1
+    monitor.unlock()
+    let before = ThreadReads()
+    warmer.warm(step, count: count) { monitor.locked { unmap(step.region) } }
+    let usedDisk = ThreadReads() != before
+    let isLost = usedDisk && earlier.map { warmer.isEvicted($0, count: earlierCount) } == true
+    monitor.lock()
+    stepsInProgress -= 1
+    hasRead = hasRead || usedDisk
+    plan.finish(step, isEarlierLost: isLost, isLast: stepsInProgress == 0, now_ns: monotonicNanoseconds())
+    if plan.isWarm, fits { setReadsSinglePages(false) }
+    monitor.signal()
+  }
+
+  private func unmap(_ region: Int) {
+    let offset = region * WarmingPlan.regionBytes
+    for mapping in mappings where offset < mapping.capacity {
+      nt_unmap_pages(mapping.address + offset, WarmingPlan.regionBytes)
+    }
+  }
+}

@@ -1,0 +1,113 @@
+// Starts the disk reads of pages that a cold reader is about to need, so that they overlap.
+//
+// A request is only advice, and never changes a result. It goes to the mapping of a pinned snapshot or an open batch,
+// which stays in place, and pages beyond the file are ignored.
+
+/// Merges adjacent pages into one request. `finish` must be called.
+struct PageRequests {
+  private let source: PageSource
+  /// The pages that have been added but not submitted.
+  private var run = 0..<0
+  /// Nil until something is submitted.
+  private var before: ThreadReads?
+  private var (calls, lastOffset) = (0, 0)
+  /// The bytes that have been submitted.
+  private var bytes = 0
+
+  init(_ source: PageSource) { self.source = source }
+
+  mutating func add(_ first: PageID, count: Int = 1) {
+    let pages = Int(first)..<Int(first) + count
+    guard pages.upperBound <= source.fileLimit else { return }
+    if pages.lowerBound > run.upperBound || pages.upperBound < run.lowerBound { submit() }
+    run = run.isEmpty ? pages : min(run.lowerBound, pages.lowerBound)..<max(run.upperBound, pages.upperBound)
+  }
+
+  /// Must precede a read of an added page.
+  mutating func submit() {
+    guard !run.isEmpty else { return }
+    let range = run.lowerBound << Int(source.shift)..<run.upperBound << Int(source.shift)
+    run = 0..<0
+    if before == nil { before = ThreadReads() }
+    if source.meter?.readInRegions(range) == true { return }
+    calls += requestPages(source.base + range.lowerBound, range.count)
+    (bytes, lastOffset) = (bytes + range.count, range.lowerBound)
+  }
+
+  /// Tells the meter whether the requests were needed.
+  mutating func finish() {
+    submit()
+    guard let before, let meter = source.meter else { return }
+    meter.state.pointee.requests += calls
+    meter.account(since: before, reads: calls, pages: max(calls, bytes / 4096), at: lastOffset)
+  }
+}
+
+extension PageSource {
+  /// Whether this reader's recent reads have missed the page cache.
+  @inline(__always) var isCold: Bool { _slowPath(meter?.isCold == true) }
+
+  /// For reads of pages that have been requested.
+  var unmetered: PageSource {
+    var source = self
+    source.meter = nil
+    return source
+  }
+
+  /// The most pages that a scan or a batch requests ahead. More could be evicted before they are used.
+  var windowPages: Int { max(8, min(1024, Int(min(4 << 20, MemoryLimit.bytes / 16) >> shift))) }
+
+  /// A scan's first window wastes no more CPU time than one more wait for the disk would take.
+  var scanWindows: ClosedRange<Int> { min(8, max(3, (meter?.latency_ns ?? 0) / MissPolicy.page_ns))...windowPages }
+
+  /// The most pages of values that one call requests for its caller.
+  var valuePagesMax: Int { max(1, Int((MemoryLimit.bytes / 4) >> shift)) }
+
+  /// Lets the meter sample the read of a page.
+  @inline(__always) func observe(_ id: PageID) { if meter?.shouldTime(reads: 1) == true { probe(id) } }
+
+  @inline(__always) @discardableResult func probe(_ id: PageID) -> MissMeter.Outcome {
+    guard let meter, id < limit else { return .fast }
+    return meter.probe(base, offset: address(id) - base)
+  }
+
+  /// Called before a run in the file is read. Without a request, each of its pages would wait for the disk in turn.
+  @inline(__always) func willRead(run first: PageID, pages: Int) {
+    if meter?.shouldTime(reads: pages) == true { probeOrRequest(run: first, pages: pages) }
+  }
+
+  @inline(never) func probeOrRequest(run first: PageID, pages: Int) {
+    if !isCold || pages == 1 { probe(first) }
+    // A few slow pages make the reader cold.
+    var last = first + PageID(pages - 1)
+    while !isCold, last > first, probe(last) != .fast { last -= 1 }
+    guard isCold, pages > 1 else { return }
+    request(first, count: min(pages, valuePagesMax))
+    if pages > valuePagesMax { meter?.state.pointee.cache?.allowReadAhead() }
+  }
+
+  func request(_ first: PageID, count: Int) {
+    var requests = PageRequests(self)
+    requests.add(first, count: count)
+    requests.finish()
+  }
+
+  /// For a walk of a subtree, before it enters the first of `children`. `requested`: where the walk's requests in this
+  /// branch have ended.
+  @inline(__always) func willWalk(_ children: Range<Int>, of branch: BranchPage, requested: inout Int) {
+    guard isCold, children.lowerBound >= requested else { return observe(branch.child(children.lowerBound)) }
+    requested = min(children.upperBound, children.lowerBound + windowPages)
+    var requests = PageRequests(self)
+    for i in children.lowerBound..<requested { requests.add(branch.child(i)) }
+    requests.finish()
+  }
+
+  /// The pages of an entry's overflow run, if it has one in the file. Reading the value reports corruption.
+  @inline(__always) func run(_ index: Int, of leaf: LeafPage) -> (first: PageID, pages: Int, length: Int)? {
+    let record = leaf.recordOffset(index, count: leaf.count)
+    guard leaf.isRecordInside(record, pageSize: pageSize), let run = leaf.overflow(at: record),
+      run.length <= UInt64(Int32.max), UInt64(run.first) &+ pages(of: run) <= UInt64(limit)
+    else { return nil }
+    return (run.first, Int(truncatingIfNeeded: pages(of: run)), Int(truncatingIfNeeded: run.length))
+  }
+}

@@ -1,0 +1,115 @@
+"""Reads of a file that is not in the page cache, through the C library. The tests count system calls and bytes."""
+
+import itertools
+import os
+import resource
+import shutil
+import subprocess
+import sys
+
+import needletail
+import pytest
+
+COUNT = 150_000
+PROLOGUE = f"""
+import needletail, os, random, resource, sys
+env = needletail.open(sys.argv[1], readonly=True)
+random.seed(1)
+keys = [b"%08d" % number for number in random.sample(range({COUNT}), 20_000)]
+def check(keys):
+    with env.begin() as txn:
+        assert txn.get_many(keys) == [key * 25 for key in keys]
+def bytes_read():
+    return resource.getrusage(resource.RUSAGE_SELF).ru_inblock * 512
+"""
+
+needs_strace = pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+
+
+@pytest.fixture(scope="module")
+def written(tmp_path_factory):
+    path = tmp_path_factory.mktemp("cold")
+    with needletail.open(path, map_size=1 << 30) as env, env.begin(write=True) as txn:
+        for key in map(b"%08d".__mod__, range(COUNT)):
+            txn.put(key, key * 25, append=True)
+    return path
+
+
+@pytest.fixture
+def cold(written):
+    with (written / "data.ntdb").open("rb", buffering=0) as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
+        # The first page stays cached, as after another short program.
+        file.read(1)
+        if resource.getrusage(resource.RUSAGE_SELF).ru_inblock == before:
+            pytest.skip("tmpfs has no disk")
+    return written
+
+
+def run(path, program, *strace):
+    """Runs the program after the prologue, and returns its trace."""
+    wrapper = ["strace", "-f", "--seccomp-bpf", "-qq", *strace] if strace else []
+    done = subprocess.run([*wrapper, sys.executable, "-c", PROLOGUE + program, path], capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0, done.stderr[-2000:]
+    return done.stderr.splitlines()
+
+
+def test_ten_gets_read_little(cold):
+    before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
+    with needletail.open(cold, readonly=True) as env, env.begin() as txn:
+        assert all(txn.get(b"%08d" % number) for number in range(0, COUNT, COUNT // 10))
+    assert 512 * (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - before) < 1_000_000
+
+
+@needs_strace
+@pytest.mark.parametrize("forks", [False, True])
+def test_a_batch_requests_all_its_leaves_at_once(cold, forks):
+    fork = "if os.fork():\n    sys.exit(os.wait()[1] != 0)\n"
+    calls = run(cold, fork * forks + "check(keys[:800])", "-e", "trace=madvise,getrusage")
+    # The engine looks at its reads after each round of requests.
+    rounds = [len(list(group)) for is_request, group in itertools.groupby(calls, lambda call: "WILLNEED" in call) if is_request]
+    assert max(rounds) > 500
+
+
+@needs_strace
+@pytest.mark.parametrize("denied", ["madvise", "fadvise64,mincore", "getrusage", "clone,clone3"])
+def test_results_do_not_depend_on_advice_or_threads(cold, denied):
+    scan = f"assert sum(value == key * 25 for key, value in env.begin().cursor()) == {COUNT}"
+    calls = run(cold, f"check(keys)\n{scan}", "-e", f"trace={denied}", "-e", f"inject={denied}:error=EPERM")
+    assert any("INJECTED" in call for call in calls)
+
+
+def test_children_that_are_forked_during_the_warming_read_and_exit(cold):
+    run(cold, """
+for first in range(0, 1600, 100):
+    check(keys[first:first + 100])
+    if not os.fork():
+        check(keys[-2000:])
+        env.close()
+        sys.exit()
+env.close()
+assert [os.wait()[1] for _ in range(16)] == [0] * 16
+""")
+
+
+@needs_strace
+def test_a_reader_that_has_become_warm_makes_no_requests(cold):
+    calls = run(cold, """
+def read():
+    check(keys)
+    with env.begin() as txn:
+        assert all(map(txn.get, keys)) and all(txn.cursor())
+# The kernel may evict pages at any time.
+for attempt in range(100):
+    before = bytes_read()
+    read()
+    os.getppid()
+    read()
+    if bytes_read() == before:
+        os._exit(0)
+sys.exit("the file does not stay cached")
+""", "-e", "trace=madvise,getppid")
+    assert any("WILLNEED" in call for call in calls)
+    assert not any("WILLNEED" in call for call in itertools.takewhile(lambda call: "getppid" not in call, reversed(calls)))
