@@ -74,7 +74,12 @@ def test_a_batch_requests_all_its_leaves_at_once(cold, forks):
 
 
 @needs_strace
-@pytest.mark.parametrize("denied", ["madvise", "fadvise64,mincore", "getrusage", "clone,clone3"])
+def test_a_cold_reader_marks_a_sample_of_its_pages_as_used(cold):
+    assert 100 < sum("RWF_NOWAIT" in call for call in run(cold, "check(keys[:800])", "-e", "trace=preadv2")) < 400
+
+
+@needs_strace
+@pytest.mark.parametrize("denied", ["madvise", "fadvise64,mincore,preadv2", "getrusage", "clone,clone3"])
 def test_results_do_not_depend_on_advice_or_threads(cold, denied):
     scan = f"assert sum(value == key * 25 for key, value in env.begin().cursor()) == {COUNT}"
     calls = run(cold, f"check(keys)\n{scan}", "-e", f"trace={denied}", "-e", f"inject={denied}:error=EPERM")

@@ -43,7 +43,8 @@ struct FileWarmer: ~Copyable {
       && madvise(start, count, MADV_HUGEPAGE) == 0
     let keeps = !canBeHuge || cached ?? 0 > count / 2
     if keeps, cached != count { requestPages(start, count) }
-    if !keeps, cached != 0 { dropSmallFolios(offset, unmap) }
+    // A scan must not drop a region that may be cached in full.
+    if !keeps, cached.map({ $0 > 0 }) ?? step.isForGood { dropSmallFolios(offset, unmap) }
     let isHuge = fill(start, offset: offset, count: count)
     guard canBeHuge else { return }
     if isHuge, !keeps { hasMadeHugePage.store(true, ordering: .relaxed) }

@@ -33,6 +33,10 @@ struct MissMeter {
     fileprivate var reads: ThreadReads?
     fileprivate var countsBytes = false
     fileprivate(set) var streak = Streak()
+    fileprivate var adjacent = AdjacentMisses()
+    /// The leaves that `noteUse` has counted, and the last one.
+    fileprivate var uses: UInt8 = 0
+    fileprivate var lastUsed = 0
     /// The system calls that have requested pages.
     var requests = 0
   }
@@ -84,7 +88,25 @@ struct MissMeter {
     }
     guard account(since: before, reads: reads, pages: reads, at: offset) else { return .slow }
     if reads == 1 { state.pointee.policy.noteLatency(took_ns) }
+    if let page = offset.map({ $0 & -4096 }) { readAhead(afterMissOf: page..<page + 4096) }
     return .missed
+  }
+
+  /// A cold reader has used the leaf and the branch at these offsets. Under MADV_RANDOM the kernel does not notice that,
+  /// and evicts pages in the order of their arrival. It keeps a page that is marked twice, so a sample finds the hot ones.
+  func noteUse(of leaf: Int, below branch: Int? = nil) {
+    guard exchange(&state.pointee.lastUsed, with: leaf / 4096) != leaf / 4096 else { return }
+    state.pointee.uses &+= 1
+    guard state.pointee.uses % 4 == 0 else { return }
+    state.pointee.cache?.markAsUsed(leaf)
+    if let branch, state.pointee.uses % 16 == 0 { state.pointee.cache?.markAsUsed(branch) }
+  }
+
+  func readAhead(afterMissOf bytes: Range<Int>) {
+    guard let ahead = state.pointee.adjacent.note(bytes) else { return }
+    state.pointee.cache?.request(ahead)
+    state.pointee.policy.note(misses: ahead.count / 4096, in: 1)
+    state.pointee.reads = ThreadReads()
   }
 
   /// Accounts for reads or requests of that many pages. Returns whether they have started a disk read.
@@ -94,7 +116,7 @@ struct MissMeter {
     // `before` may include other files, or be another thread's.
     let read = min(pages, (abs(now.bytes &- before.bytes) + 4095) / 4096)
     let misses = max(read, min(pages, abs(now.waits &- before.waits)))
-    state.pointee.policy.note(misses: misses, in: reads)
+    state.pointee.policy.note(misses: misses, in: max(reads, pages / 8))
     if read > 0 { state.pointee.countsBytes = true }
     if state.pointee.countsBytes ? read > 0 : misses > 0 {
       let region = offset.map { $0 / WarmingPlan.regionBytes }

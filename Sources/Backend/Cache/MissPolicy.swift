@@ -6,7 +6,7 @@
 
 struct MissPolicy {
   /// A warm reader times one read in so many. It is prime, so that descents do not always time the same level.
-  static var interval: Int { 61 }
+  static var interval: Int { 127 }
   /// A read from the fastest disks takes longer, and a page fault without a read takes less.
   static var slow_ns: Int { 25_000 }
   /// A slow read is forgotten after this much time in fast ones. Interrupts rarely come so close together.

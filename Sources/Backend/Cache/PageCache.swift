@@ -16,8 +16,8 @@ final class PageCache: @unchecked Sendable {
 
   private let monitor = Monitor()
   private let warmer: FileWarmer
-  /// False for a server, whose threads have other clients.
-  private let delaysReaders: Bool
+  /// A server's readers have other clients, and never pause. It also has address space for threads under `ulimit`.
+  private let isServer: Bool
   /// A forked child has none of the threads, and may have inherited a locked monitor.
   private let home = HomeProcess.mark()
   private var plan = WarmingPlan()
@@ -31,12 +31,15 @@ final class PageCache: @unchecked Sendable {
   private var limitExpiry_ns: UInt64 = 0
 
   /// Nothing may have been read through `mapping` yet. `add` must follow.
-  init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, delaysReaders: Bool) {
+  init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, isServer: Bool) {
     self.warmer = warmer
-    (self.size, self.delaysReaders) = (Int(size), delaysReaders)
+    (self.size, self.isServer) = (Int(size), isServer)
     guard size > Self.smallFileBytes else { return }
-    let seemsCached =
-      self.warmer.seesCache && (0..<4).allSatisfy { cachedBytes(mapping.address + self.size / 15 * 4 * $0, 1) == 1 }
+    let seemsCached = (0..<4).allSatisfy {
+      let offset = self.size / 15 * 4 * $0
+      return self.warmer.seesCache
+        ? cachedBytes(mapping.address + offset, 1) == 1 : nt_reads_without_waiting(self.warmer.descriptor, offset) == 1
+    }
     readsSinglePages = !seemsCached || !fits
     // Covers the meta pages of every page size.
     if !seemsCached { requestPages(mapping.address, requestBytesMax) }
@@ -110,9 +113,18 @@ final class PageCache: @unchecked Sendable {
     }
     setReadsSinglePages(!plan.isWarm)
     startThreads()
-    let end_ns = now_ns + (delaysReaders ? plan.delay_ns(after: miss) : 0)
+    let end_ns = now_ns + (isServer ? 0 : plan.delay_ns(after: miss))
     while plan.isPassing, threads > 0, monotonicNanoseconds() < end_ns { monitor.wait(until_ns: end_ns) }
   }
+
+  /// Starts reading these bytes, as far as the file has them. The caller's snapshot keeps the descriptor open.
+  func request(_ bytes: Range<Int>) {
+    for offset in stride(from: bytes.lowerBound, to: bytes.upperBound, by: requestBytesMax) where home.isHere {
+      posix_fadvise(warmer.descriptor, offset, min(requestBytesMax, bytes.upperBound - offset), POSIX_FADV_WILLNEED)
+    }
+  }
+
+  func markAsUsed(_ offset: Int) { if home.isHere { _ = nt_reads_without_waiting(warmer.descriptor, offset) } }
 
   /// Reads a region for a scan, and starts reading the one after the next. Returns whether the disk has been in use, or nil if the
   /// scan must request its pages.
@@ -155,10 +167,7 @@ final class PageCache: @unchecked Sendable {
   /// Nobody joins the threads, because closing delays forks, and a thread may be waiting for one.
   private func startThreads() {
     for _ in 0..<min(max(0, plan.threadsMax - threads), plan.stepCount) where !isClosed {
-      guard !Allocation.isLimited || Allocation.hasRoomForThread, let thread = try? Thread("warm", { self.run() })
-      else {
-        break
-      }
+      guard isServer || !Allocation.isLimited, let thread = try? Thread("warm", { self.run() }) else { break }
       thread.detach()
       threads += 1
     }

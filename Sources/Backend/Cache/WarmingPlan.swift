@@ -17,12 +17,15 @@ struct WarmingPlan {
   /// The pause doubles with each failure.
   static var pauses_ns: ClosedRange<UInt64> { 10_000_000_000...640_000_000_000 }
 
-  /// A reader has waited once for some disk reads, one of them in `region`.
+  /// A reader has waited once for some reads of adjacent pages, one of them in `region`.
   struct Miss {
     var region: Int?
     var reads = 1
     var pages = 1
     var latency_ns: Int
+
+    /// Towards `missesMin`. Ten gets stay below that, however large their values are.
+    var count: Int { 1 + max(reads / 8, pages >= 128 ? 1 : 0) }
 
     /// The time that the reads take from the CPU and from other reads. Adjacent pages are cheaper.
     var work_ns: Int { MissPolicy.page_ns * max(reads, pages / 4) }
@@ -76,7 +79,7 @@ struct WarmingPlan {
   /// The file has that many regions, and fits in memory.
   mutating func note(_ miss: Miss, regions: Int, now_ns: UInt64) {
     guard phase != .passing, !isPaused(at: now_ns) else { return }
-    (misses, cost) = (misses + 1 + miss.reads / 8, cost + miss.cost)
+    (misses, cost) = (misses + miss.count, cost + miss.cost)
     let isPersistent = misses >= Self.missesMin && cost >= Double(regions) * Self.passShare
     if case .passed(let lastMiss_ns) = phase {
       guard now_ns >= lastMiss_ns + Self.quiet_ns else {

@@ -186,7 +186,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     if let owner {
       cache = owner.cache
     } else {
-      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, delaysReaders: !reservesAhead)
+      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, isServer: reservesAhead)
     }
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()

@@ -21,7 +21,7 @@ extension TreeView {
       return 1
     }
     let loaded = TreeView(source: source.unmetered, root: root)
-    // The values of long keys have not been requested.
+    // A long key may need the runs of other keys with the same first bytes.
     for i in 0..<count { values[i] = try keys[i].count > source.keyMax ? get(keys[i]) : loaded.get(keys[i]) }
     return count
   }
@@ -49,12 +49,22 @@ extension TreeView {
     defer { requests.submit(renews: true) }
     var room = source.valuePagesMax
     for i in ways.indices {
-      guard let run = requests.timing({ ways[i]?.run(source) }) else { continue }
+      guard let way = ways[i] else { continue }
+      let run = requests.timing { way.run(source) }
+      noteUse(of: way)
+      guard let run else { continue }
       guard run.pages <= room else { return i }
       requests.add(run.first, count: run.pages)
       room -= run.pages
     }
     return keys.count
+  }
+
+  private func noteUse(of way: Way) {
+    guard source.scratch == nil, let leaf = way.child.map(BranchPage(way.page).child), leaf < source.limit else {
+      return
+    }
+    source.meter?.noteUse(of: source.address(leaf) - source.base, below: way.page - source.base)
   }
 
   private func way(of key: UnsafeRawBufferPointer, from top: UnsafeRawPointer) -> Way? {
@@ -147,7 +157,7 @@ private struct Way {
       leaf.prefixLength <= length
     else { return nil }
     let (index, isFound) = leaf.search(key, length, pageSize: source.pageSize)
-    return isFound ? source.run(index, of: leaf) : nil
+    return isFound || length == source.keyMax && index < leaf.count ? source.run(index, of: leaf) : nil
   }
 
   private func enter(_ source: PageSource, level: Int) -> UnsafeRawPointer? {

@@ -85,7 +85,10 @@ extension Cursor {
 
   @usableFromInline @inline(never) mutating func checkedEntry() throws(DatabaseError) -> RawEntry {
     let key = try storedKey
-    guard key.count <= tree.source.keyMax else { return (try longKey(key), try value) }
+    guard key.count <= tree.source.keyMax else {
+      if tree.source.isCold { _ = readValuesAhead() }
+      return (try longKey(key), try value)
+    }
     guard leaf.isOverflow(Int(position.slots[position.index])), let run = try overflow else { return (key, try value) }
     let isRequested = readValuesAhead()
     guard tree.source.scratch == nil else { return (key, try value) }

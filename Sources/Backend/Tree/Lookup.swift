@@ -16,12 +16,18 @@ extension TreeView {
       seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: nil,
       bucket_count: 0,
       key_count: 0)
-    guard gets > 0, let hints else { return pages }
-    // In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
-    let entries = _fastPath(guessesChildren) ? root.live : min(root.live / 4, 1 << 20)
-    (pages.buckets, pages.bucket_count) = hints.buckets(of: id, entries: entries, gets: gets)
-    pages.key_count = root.live &+ hints.foreignKeys(of: id)
+    if gets > 0, let hints { add(hints, gets: gets, to: &pages) }
     return pages
+  }
+
+  @inline(__always) private func add(_ hints: RecordHints, gets: Int, to pages: inout nt_pages) {
+    (pages.buckets, pages.bucket_count) = hints.buckets(of: id, entries: hintedEntries, gets: gets)
+    pages.key_count = root.live &+ hints.foreignKeys(of: id)
+  }
+
+  /// In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
+  @inline(__always) private var hintedEntries: UInt64 {
+    _fastPath(guessesChildren) ? root.live : min(root.live / 4, 1 << 20)
   }
 
   /// Whether the fast descent can take this key in this tree.
@@ -33,19 +39,26 @@ extension TreeView {
   /// so.
   @inline(__always) func fastGet(_ key: UnsafeRawBufferPointer) -> nt_span {
     guard isFast(key) else { return nt_span(start: nil, count: NT_UNUSUAL) }
-    var pages = pages(gets: 1)
-    let key = nt_span(start: key.baseAddress, count: key.count)
-    if let meter = source.meter, meter.shouldTime(reads: 1) { return Self.timedGet(&pages, key, meter) }
-    return nt_best_descent().pointee.get(&pages, key)
+    let later = nt_span(start: nil, count: NT_SEARCHING)
+    if source.meter?.shouldTime(reads: 1) == true { return later }
+    var pages = pages(gets: 0)
+    if let hints {
+      guard _fastPath(hints.hasRoom(id, entries: hintedEntries)) else { return later }
+      add(hints, gets: 0, to: &pages)
+    }
+    return nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
   }
 
-  /// All gets of a cold reader come here. They use no hints, because a wrong guess could read a page from disk.
-  /// As a method, it would make every get copy the view.
-  @inline(never) private static func timedGet(_ pages: inout nt_pages, _ key: nt_span, _ meter: MissMeter) -> nt_span {
-    if meter.isCold { pages.bucket_count = 0 }
-    let start = nt_rough_nanoseconds()
-    let result = nt_best_descent().pointee.get(&pages, key)
-    meter.endTiming(start, reads: 1, at: result.start.map { $0 - pages.base })
+  /// Replaces a `fastGet` that has returned NT_SEARCHING, because it is to be timed or must ask for hints. Any other call
+  /// from there would make every get spill registers.
+  @inline(never) func countedGet(_ key: UnsafeRawBufferPointer) -> nt_span {
+    // A cold reader always comes here. It uses no hints, because a wrong guess could read a page from disk.
+    var pages = pages(gets: source.isCold ? 0 : 1)
+    let start = source.meter?.shouldTime(reads: 0) == true ? nt_rough_nanoseconds() : nil
+    let result = nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
+    guard let start, let meter = source.meter else { return result }
+    let offset = result.start.map { $0 - pages.base }
+    if meter.endTiming(start, reads: 1, at: offset) == .fast, meter.isCold, let offset { meter.noteUse(of: offset) }
     return result
   }
 
@@ -59,6 +72,7 @@ extension TreeView {
   @inline(never)
   private func rest(of result: nt_span, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer?
   {
+    if result.count == NT_SEARCHING { return try finish(countedGet(key), key) }
     guard result.count == NT_OVERFLOW, let reference = result.start else { return try getChecked(key) }
     let leaf = reference - (reference - source.base) & (source.pageSize - 1)
     return try source.overflowValue(OverflowReference(reference), of: leaf)

@@ -6,15 +6,18 @@
 /// Merges adjacent pages into one request. `finish` must be called.
 struct PageRequests {
   private let source: PageSource
+  private let mayReadRegions: Bool
   /// The pages that have been added but not submitted.
   private var run = 0..<0
   /// Nil until something is submitted.
   private var before: ThreadReads?
-  private var (calls, lastOffset) = (0, 0)
+  private var (runs, calls, lastOffset) = (0, 0, 0)
   /// The bytes that have been submitted.
   private var bytes = 0
 
-  init(_ source: PageSource) { self.source = source }
+  init(_ source: PageSource, mayReadRegions: Bool = true) {
+    (self.source, self.mayReadRegions) = (source, mayReadRegions)
+  }
 
   mutating func add(_ first: PageID, count: Int = 1) {
     let pages = Int(first)..<Int(first) + count
@@ -29,17 +32,17 @@ struct PageRequests {
     let range = run.lowerBound << Int(source.shift)..<run.upperBound << Int(source.shift)
     run = 0..<0
     if before == nil { before = ThreadReads() }
-    if source.meter?.readInRegions(range) == true { return }
+    if mayReadRegions, source.meter?.readInRegions(range) == true { return }
     calls += requestPages(source.base + range.lowerBound, range.count)
-    (bytes, lastOffset) = (bytes + range.count, range.lowerBound)
+    (runs, bytes, lastOffset) = (runs + 1, bytes + range.count, range.lowerBound)
   }
 
-  /// Tells the meter whether the requests were needed.
-  mutating func finish() {
+  /// Tells the meter whether the requests were needed, and returns that.
+  @discardableResult mutating func finish() -> Bool {
     submit()
-    guard let before, let meter = source.meter else { return }
+    guard let before, let meter = source.meter else { return false }
     meter.state.pointee.requests += calls
-    meter.account(since: before, reads: calls, pages: max(calls, bytes / 4096), at: lastOffset)
+    return meter.account(since: before, reads: runs, pages: max(runs, bytes / 4096), at: lastOffset)
   }
 }
 
@@ -54,8 +57,10 @@ extension PageSource {
     return source
   }
 
+  static var windowBytesMax: UInt64 { 4 << 20 }
+
   /// The most pages that a scan or a batch requests ahead. More could be evicted before they are used.
-  var windowPages: Int { max(8, min(1024, Int(min(4 << 20, MemoryLimit.bytes / 16) >> shift))) }
+  var windowPages: Int { max(8, min(1024, Int(min(Self.windowBytesMax, MemoryLimit.bytes / 16) >> shift))) }
 
   /// A scan's first window wastes no more CPU time than one more wait for the disk would take.
   var scanWindows: ClosedRange<Int> { min(8, max(3, (meter?.latency_ns ?? 0) / MissPolicy.page_ns))...windowPages }
@@ -71,16 +76,17 @@ extension PageSource {
     return meter.probe(base, offset: address(id) - base)
   }
 
-  /// Called before a run in the file is read. Without a request, each of its pages would wait for the disk in turn.
+  /// Called before a run in the file is read. Without a request, each of its pages would wait for the disk in turn. That would
+  /// take so long for a long run that most of those are timed.
   @inline(__always) func willRead(run first: PageID, pages: Int) {
-    if meter?.shouldTime(reads: pages) == true { probeOrRequest(run: first, pages: pages) }
+    if meter?.shouldTime(reads: pages < 64 ? 1 : pages) == true { probeOrRequest(run: first, pages: pages) }
   }
 
   @inline(never) func probeOrRequest(run first: PageID, pages: Int) {
     if !isCold || pages == 1 { probe(first) }
-    // A few slow pages make the reader cold.
-    var last = first + PageID(pages - 1)
-    while !isCold, last > first, probe(last) != .fast { last -= 1 }
+    // Any part may have been evicted. A few slow pages in a row make the reader cold.
+    var page = pages - 1
+    while !isCold, page > 0 { page -= probe(first + PageID(page)) == .fast ? max(256, pages / 16) : 1 }
     guard isCold, pages > 1 else { return }
     request(first, count: min(pages, valuePagesMax))
     if pages > valuePagesMax { meter?.state.pointee.cache?.allowReadAhead() }
@@ -89,7 +95,9 @@ extension PageSource {
   func request(_ first: PageID, count: Int) {
     var requests = PageRequests(self)
     requests.add(first, count: count)
-    requests.finish()
+    if requests.finish() {
+      meter?.readAhead(afterMissOf: Int(first) << Int(shift)..<(Int(first) + count) << Int(shift))
+    }
   }
 
   /// For a walk of a subtree, before it enters the first of `children`. `requested`: where the walk's requests in this

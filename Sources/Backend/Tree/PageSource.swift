@@ -161,6 +161,7 @@ struct PageSource {
     try check(header, of: run, in: leaf)
     let value = UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
     if let verified, !verified.contains(run.first) {
+      if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
       guard header.isOverflowIntact, nt_crc32c(0, page + headerSize, value.count) == run.crc else {
         throw .corrupt(page: run.first, reason: .checksum)
       }

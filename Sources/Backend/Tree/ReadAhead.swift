@@ -10,17 +10,28 @@ struct ScanWindow {
   private var used = 0
   /// The pages that have been requested and not used.
   var ahead = 0
+  /// After an eviction: the size that the window was cut to, and `used` at that time. It regrows slowly, so that scans
+  /// that compete for memory settle on their shares.
+  private var cut: (size: Int, used: Int)?
+
+  /// The first pages come quickly, because each round waits for the disk's latency.
+  private var size: Int {
+    min(max(min(used + used / 2, 128), used / 2), cut.map { $0.size + (used - $0.used) / 16 } ?? .max, 1024)
+  }
+
+  /// Whether the scan is long enough, and has the memory, to read megabytes more than its window.
+  var allowsRegions: Bool { size >= (cut == nil ? 256 : 1024) }
 
   /// The pages to request now. It waits until half of the window is used, so that adjacent pages share a request.
   func wanted(within sizes: ClosedRange<Int>) -> Int {
-    let size = min(max(sizes.lowerBound, used + used / 2), sizes.upperBound)
+    let size = min(max(sizes.lowerBound, size), sizes.upperBound)
     return 2 * ahead <= size ? size - ahead : 0
   }
 
   mutating func use(_ pages: Int) { (used, ahead) = (used + pages, max(0, ahead - pages)) }
 
   /// Requested pages were evicted or skipped.
-  mutating func shrink() { (used, ahead) = (min(used, ahead) / 4, 0) }
+  mutating func shrink() { (cut, ahead) = ((max(32, size / 2), used), 0) }
 }
 
 struct ReadAhead {
@@ -44,11 +55,11 @@ struct ReadAhead {
     follow(walk)
     let (id, wanted) = (walk.leafID, leaves.wanted(within: source.scanWindows))
     if wanted > 0 {
-      var requests = PageRequests(source)
+      var requests = PageRequests(source, mayReadRegions: leaves.allowsRegions)
       var left = walk.skip(leaves.ahead, &requests) ? wanted : 0
       // The branches go first, because the next requests will have to wait for them. In a streak they arrive with their
       // regions.
-      if left > 0, source.meter?.state.pointee.streak.isActive == false {
+      if left > 0, !leaves.allowsRegions || source.meter?.state.pointee.streak.isActive == false {
         walk.requestBranches(within: 2 * wanted, &requests)
       }
       while left > 0 {
@@ -73,7 +84,9 @@ struct ReadAhead {
       if values.ahead > 0 { values.shrink() }
       front = here
     }
-    let wanted = values.wanted(within: source.scanWindows)
+    // A window of one value would leave the disk idle while the caller reads it.
+    let sizes = source.scanWindows
+    let wanted = values.wanted(within: min(max(sizes.lowerBound, 2 * run.pages), sizes.upperBound)...sizes.upperBound)
     if wanted > 0 { requestValues(wanted, from: leaf, number: number, walk, source) }
     values.use(min(run.pages, source.windowPages))
     if run.pages > source.windowPages { return source.probeOrRequest(run: run.first, pages: run.pages) }
@@ -86,7 +99,7 @@ struct ReadAhead {
   private mutating func requestValues(
     _ pages: Int, from current: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
   ) {
-    var requests = PageRequests(source)
+    var requests = PageRequests(source, mayReadRegions: values.allowsRegions)
     defer { requests.finish() }
     let goal = values.ahead + pages
     var walked = number

@@ -75,12 +75,17 @@ struct RecordHints: @unchecked Sendable {
   }
 
   /// The buckets of a tree with that many entries, for `gets` gets. There are none until the tree has been read often.
+  /// With 0 gets, it returns the present buckets, and calls nothing.
   @inline(__always)
   func buckets(of tree: TreeID, entries: UInt64, gets: Int) -> (start: UnsafeMutableRawPointer?, count: UInt64) {
     let region = regions + Int(tree.raw)
-    let fits = entries <= region.pointee.entriesMax.load(ordering: .relaxed)
+    let fits = gets == 0 || hasRoom(tree, entries: entries)
     let extent = _fastPath(fits) ? region.pointee.extent.load(ordering: .relaxed) : request(region, entries, gets)
     return (table + Int(extent >> 32) &* NT_BUCKET_BYTES, extent & 0xffff_ffff)
+  }
+
+  @inline(__always) func hasRoom(_ tree: TreeID, entries: UInt64) -> Bool {
+    entries <= regions[Int(tree.raw)].entriesMax.load(ordering: .relaxed)
   }
 
   /// The most keys of other trees that have hints in a tree's buckets.

@@ -50,7 +50,8 @@ package struct TreeView {
   /// Whether the tree has `key`. Reads and verifies no value, unless it holds the rest of a long key.
   package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard key.count <= source.keyMax else { return try find(long: key).isFound }
-    let result = fastGet(key).count
+    var result = fastGet(key).count
+    if result == NT_SEARCHING { result = countedGet(key).count }
     guard result == NT_UNUSUAL else { return result != NT_MISSING }
     return try findChecked(key) != nil
   }

@@ -45,11 +45,12 @@ final class ColdFile {
     }
   }
 
-  func evict(from database: Database? = nil) throws {
+  /// An empty range stands for the whole file.
+  func evict(_ bytes: Range<Int> = 0..<0, from database: Database? = nil) throws {
     if let store = database?.store { madvise(.init(mutating: store.base), Int(store.size), MADV_DONTNEED) }
     let descriptor = open(path, O_RDWR)
     try #require(descriptor >= 0 && fsync(descriptor) == 0)
-    posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
+    posix_fadvise(descriptor, bytes.lowerBound, bytes.count, POSIX_FADV_DONTNEED)
     close(descriptor)
   }
 }

@@ -39,17 +39,17 @@ import Testing
     }
   }
 
-  /// The value exceeds what any disk reads for one call.
+  /// The value exceeds what any disk reads for one call. It is read unverified, verified, and with only its ends cached.
   @Test func aLargeValueIsRequestedInPieces() throws {
     let file = try ColdFile(count: 2, size: 20 << 20)
     try file.with { database in
-      for _ in 0..<2 {
+      for evicted in [0..<0, 0..<0, 24 << 20..<36 << 20] {
+        try file.evict(evicted, from: database)
         try database.withTree { tree in
           let before = ThreadReads()
           let isEqual = try tree.value(file.key(1)) == file.value(1)
           #expect(isEqual && tree.source.requests >= 160 && ThreadReads().waits - before.waits < 1_000)
         }
-        try file.evict(from: database)
       }
     }
   }
@@ -66,6 +66,16 @@ import Testing
         #expect(values == picks.map(file.value) + [nil])
         let pages = size / 4_096 + 1
         #expect(tree.source.requests * pages >= bytes / 4_096 * 9 / 10 && bytes < 850 * pages * 4_096)
+      }
+    }
+  }
+
+  @Test(arguments: [(60_000, 200), (2_000, 6_000)]) func getsInKeyOrderReadAhead(count: Int, size: Int) throws {
+    let file = try ColdFile(count: count, size: size)
+    try file.with { database in
+      try database.withTree(isCold: true) { tree in
+        let rounds = try (0..<count).count { i in try bytesRead { _ = try tree.value(file.key(i)) } > 0 }
+        #expect(rounds < 400, "for over 3,000 pages")
       }
     }
   }
@@ -208,10 +218,7 @@ import Testing
   }
 
   private func mappings() throws -> String {
-    let file = try #require(FileHandle(forReadingAtPath: "/proc/self/smaps"))
-    var text = Data()
-    while let part = try file.read(upToCount: 4_096), !part.isEmpty { text += part }
-    return String(decoding: text, as: UTF8.self)
+    String(decoding: try FileHandle(forReadingAtPath: "/proc/self/smaps")?.readToEnd() ?? Data(), as: UTF8.self)
   }
 
   private func hugeBytes(at address: UnsafeRawPointer) throws -> Int {

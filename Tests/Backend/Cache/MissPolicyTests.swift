@@ -93,7 +93,19 @@ struct MissPolicyTests {
     }
     #expect(rounds < 40)
     window.shrink()
-    #expect(8..<512 ~= window.wanted(within: 8...1_024))
+    window.use(1_600)
+    #expect(window.wanted(within: 8...1_024) == 612 && !window.allowsRegions)
+  }
+
+  @Test(arguments: [1, -1]) func adjacentMissesReadAheadDespiteTheMissesOfBranches(direction: Int) {
+    var (adjacent, cached, misses) = (AdjacentMisses(), 0..<0, 0)
+    for i in 0..<10_000 {
+      let offset = (direction > 0 ? i : 9_999 - i) * 4_096
+      if i % 100 == 0 { #expect(adjacent.note((100 + i) << 20..<(100 + i) << 20 + 4_096) == nil) }
+      if !cached.contains(offset) { (cached, misses) = (adjacent.note(offset..<offset + 4_096) ?? 0..<0, misses + 1) }
+      #expect(cached.lowerBound >= 0 && cached.count <= 512 << 10)
+    }
+    #expect(misses < 100)
   }
 
   @Test(arguments: [1, -1]) func requestsInFileOrderReadEachRegionOnce(direction: Int) {

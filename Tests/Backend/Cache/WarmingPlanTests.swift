@@ -51,6 +51,15 @@ struct WarmingPlanTests {
     #expect(file.warm() == [0])
   }
 
+  @Test func tenGetsOfHugeValuesWarmNothing() {
+    var file = File()
+    for _ in 0..<10 {
+      file.miss()
+      file.plan.note(.init(pages: 10_000, latency_ns: 50_000), regions: file.regions, now_ns: 0)
+    }
+    #expect(file.warm() == [])
+  }
+
   @Test func aBusyPartOfALargeFileIsWarmedAloneAndGoesFirstInAPass() {
     var file = File()
     for i in 0..<100 { file.miss(in: 300 + i % 3) }

@@ -204,6 +204,14 @@ static inline int nt_has_dirty(int fd, long offset, long count) {
   return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
 }
 
+/// 1 if the page cache holds the byte at `offset`. Otherwise 0, and the kernel may start reading it.
+static inline int nt_reads_without_waiting(int fd, long offset) {
+  enum { NO_WAIT = 8 };
+  char byte;
+  struct iovec vector = {.iov_base = &byte, .iov_len = 1};
+  return syscall(SYS_preadv2, fd, &vector, 1L, offset, 0L, (long)NO_WAIT) == 1;
+}
+
 /// Makes `fd` a copy of `source` that is closed on exec. 0 or -errno.
 static inline int nt_replace_descriptor(int fd, int source) {
   return syscall(SYS_dup3, source, fd, O_CLOEXEC) >= 0 ? 0 : -errno;

@@ -47,7 +47,7 @@ enum {
   NT_UNUSUAL = -2,
   /// The value is in an overflow run, and `start` points to its reference.
   NT_OVERFLOW = -3,
-  /// The lookup goes on. This is never a result.
+  /// The lookup has not ended. The descent never returns this.
   NT_SEARCHING = -4,
 };
 
