@@ -53,7 +53,7 @@ extension WriteBatch {
       try checkAgainstAncestors(of: own, childOf: step)
       published = own
     } else {
-      source.observe(child)
+      if child < limit, isVerified(child) { source.observe(child) } else { source.probe(child) }
       published = try source.page(child, level: branch.view.level - 1)
       try check(published, childOf: step)
     }
