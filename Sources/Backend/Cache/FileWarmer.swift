@@ -68,7 +68,7 @@ struct FileWarmer: ~Copyable {
     try? FileMapping(descriptor, capacity: UInt64(Self.regionBytes), writable: false, offset: offset)
   }
 
-  /// One small folio keeps its region from becoming a huge page. The kernel drops only folios that nobody has mapped,
+  /// One small folio keeps its region from becoming a huge page. The kernel drops only folios that are not mapped,
   /// and that lie wholly inside the range. So a call for each half spares a huge page.
   private func dropSmallFolios(_ offset: Int, _ unmap: () -> Void) {
     unmap()

@@ -7,7 +7,7 @@ import Glibc
 package struct ThreadReads: Equatable {
   /// Includes requested pages. Some kernels and file systems do not count them.
   package let bytes: Int
-  /// The page faults that have waited for a read, whoever started it.
+  /// The page faults that have waited for a read, including a requested one.
   let waits: Int
   /// All page faults.
   let faults: Int

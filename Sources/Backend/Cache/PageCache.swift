@@ -7,7 +7,7 @@ import CNeedletail
 import Glibc
 import NeedletailThreads
 
-/// Unchecked Sendable: `monitor` guards all variables. Nobody holds it while waiting for the disk.
+/// Unchecked Sendable: `monitor` guards all variables. It is never held during a disk read.
 final class PageCache: @unchecked Sendable {
   /// The first page fault may read all of a file of this size.
   private static var smallFileBytes: Int { 512 << 10 }
@@ -164,7 +164,7 @@ final class PageCache: @unchecked Sendable {
 
   // MARK: Warming, under the monitor
 
-  /// Nobody joins the threads, because closing delays forks, and a thread may be waiting for one.
+  /// The threads are detached, because closing delays forks, and a thread may be waiting for one.
   private func startThreads() {
     for _ in 0..<min(max(0, plan.threadsMax - threads), plan.stepCount) where !isClosed {
       guard isServer || !Allocation.isLimited, let thread = try? Thread("warm", { self.run() }) else { break }
