@@ -76,10 +76,11 @@ def test_the_wal_locks_no_buffers(launcher):
 
 
 @pytest.mark.parametrize("setting, wrapper, requested", [("auto", OLD_VERSION, False), ("always", OLD_VERSION, True), ("never", [], False)])
-def test_the_mapping_and_the_warming_follow_the_logged_choice(stopped_member, setting, wrapper, requested):
+def test_the_warming_follows_the_logged_choice(stopped_member, tmp_path, setting, wrapper, requested):
+    wrapper = ["strace", "-D", "-ff", "--seccomp-bpf", "-o", str(tmp_path / "trace"), "-e", "trace=madvise,prctl", *wrapper]
     node = started(stopped_member, f"--huge-pages={setting}", "--experimental-scrub-rate=0", wrapper=wrapper)
     assert re.search(f"configured huge pages .*requested={str(requested).lower()}", node.output())
     await_every_page_cached(node)
     assert len(node.read_all().body["kvs"]) == 16
-    flags = re.findall(r"/member/db\n.*?VmFlags:(.*?)\n", Path(f"/proc/{node.pid}/smaps").read_text(), re.S)
-    assert flags and any("hg" in line.split() for line in flags) == requested
+    warmers = [trace for trace in map(Path.read_text, tmp_path.glob("trace.*")) if 'PR_SET_NAME, "warm"' in trace]
+    assert warmers and any("MADV_HUGEPAGE" in trace for trace in warmers) == requested
