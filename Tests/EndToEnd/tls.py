@@ -208,6 +208,8 @@ def reload(report, programs, folder, certificates):
     put("server")
     with Started(programs.server, folder, "--cert-file", os.path.join(own, "own.pem"), "--key-file", os.path.join(own, "own.key")) as server:
         standing = certificates.connect(server.port)
+        # Without a first request, the server would close the connection after 5 seconds.
+        standing.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
         seen, failures, stop = set(), [], threading.Event()
 
         def come_and_go():
