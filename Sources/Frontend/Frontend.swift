@@ -14,7 +14,7 @@ protocol Frontend {
 
   /// Serves a call that has waited for ReadIndex or the disk, or fails it with `failure`.
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
     _ failure: StatusError?)
 
   /// Arranges to send a large range that has waited for its slot and is now open.

@@ -20,7 +20,9 @@ extension Router {
     calls.pacing.served(through: granted)
     for var batch in calls.waiting.takePostponed() {
       calls.beginConfirmedReads()
+      calls.disk.earlierWaits = Int(batch.calls[0].diskWaits)
       resume(batch, nil, &table)
+      calls.disk.earlierWaits = 0
       calls.endConfirmedReads()
       batch.free()
     }
@@ -39,18 +41,30 @@ extension Router {
     }
   }
 
-  /// Serves gets whose pages have been fetched. They need no further ReadIndex round, and never wait for the disk
-  /// twice.
+  /// These calls have passed ReadIndex, and no later snapshot is older than the one that they were to read.
   @inline(never)
-  mutating func resumeFetched(_ table: inout ConnectionTable) {
-    let (isOn, readsWait) = (calls.disk.isOn, calls.readsWait)
-    (calls.disk.isOn, calls.readsWait) = (false, false)
-    while let batch = calls.disk.waiting.take(granted: calls.disk.fetchedTicket) {
-      resume(batch, nil, &table)
-      calls.disk.waiting.giveBack(batch)
+  mutating func resumeDiskReads(_ table: inout ConnectionTable) {
+    let readsWait = exchange(&calls.readsWait, with: false)
+    var last: ConnectionPointer?
+    let reads = calls.disk.takeReady(now_ns: calls.now_ns)
+    // Serving one call can end another's range, which must know by then that its step has left the queue.
+    for read in reads where read.failure == nil { read.step?.isDone = true }
+    for read in reads where read.step == nil {
+      calls.disk.setResumed(read)
+      read.frame.withUnsafeBytes { resume(read.call, frames: $0, read.failure, after: &last, &table) }
     }
-    (calls.disk.isOn, calls.readsWait) = (isOn, readsWait)
-    reject(calls.disk.waiting.takeExpired(calls.now_ns, isLeaderless: false), &table)
+    if let last { settle(last, &table) }
+    calls.disk.setResumed(nil)
+    calls.readsWait = readsWait
+    for read in reads { resume(afterStep: read, &table) }
+  }
+
+  private mutating func resume(afterStep read: DiskRead, _ table: inout ConnectionTable) {
+    guard let range = read.step?.range, range.diskRead === read else { return }
+    if let failure = read.failure { return abort(range, failure, &table) }
+    range.connection.pointee.awaitsChunk = false
+    if range.client.isMultiplexed { grpc.resume(range) } else { range.connection.pointee.pauseUntilDrained() }
+    table.touch(range.connection)
   }
 
   /// Serves calls whose wait has ended, or fails them with `failure`.
@@ -58,27 +72,35 @@ extension Router {
     var last: ConnectionPointer?
     for (i, call) in batch.calls.enumerated() {
       if failure == nil, i % getGroupLimit == 0 { grpc.gets.find(&calls, batch, from: i, &table) }
-      guard let connection = table.find(slot: call.slot, generation: call.generation) else {
-        // The other frontends finished their calls when the connection closed.
-        native.fail(&calls, batch.frames(of: call), since_ns: call.since_ns, .cancelled, nil)
-        continue
-      }
-      if connection != last {
-        if let last { settle(last, &table) }
-        table.prepareOutput(connection)
-      }
-      last = connection
-      connection.pointee.deferredResponses -= 1
-      table.touch(connection)
-      switch connection.pointee.payload {
-      case .native: native.resume(&calls, connection, call, of: batch, failure)
-      case .http: http.resume(&calls, connection, call, of: batch, failure)
-      case .grpc: grpc.resume(&calls, connection, call, of: batch, failure)
-      case .undecided: break
-      }
+      resume(call, frames: batch.frames(of: call), failure, after: &last, &table)
     }
     grpc.gets.removeAll()
     if let last { settle(last, &table) }
+  }
+
+  /// `last` is the connection of the previous call, which has yet to be settled.
+  @inline(__always)
+  private mutating func resume(
+    _ call: WaitingCall, frames: UnsafeRawBufferPointer, _ failure: StatusError?, after last: inout ConnectionPointer?,
+    _ table: inout ConnectionTable
+  ) {
+    guard let connection = table.find(slot: call.slot, generation: call.generation) else {
+      // The other frontends finished their calls when the connection closed.
+      return native.fail(&calls, frames, since_ns: call.since_ns, .cancelled, nil)
+    }
+    if connection != last {
+      if let last { settle(last, &table) }
+      table.prepareOutput(connection)
+    }
+    last = connection
+    connection.pointee.deferredResponses -= 1
+    table.touch(connection)
+    switch connection.pointee.payload {
+    case .native: native.resume(&calls, connection, call, frames: frames, failure)
+    case .http: http.resume(&calls, connection, call, frames: frames, failure)
+    case .grpc: grpc.resume(&calls, connection, call, frames: frames, failure)
+    case .undecided: break
+    }
   }
 
   private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {
@@ -137,7 +159,7 @@ extension Router {
 
   /// The connection must be touched afterwards.
   mutating func abort(_ range: ChunkedRange, _ error: StatusError) {
-    calls.ranges.remove(range)
+    calls.remove(range)
     switch range.connection.pointee.payload {
     case .native: native.abort(&calls, range, error)
     case .http: http.abort(&calls, range, error)

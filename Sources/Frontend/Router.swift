@@ -64,16 +64,16 @@ package struct Router: Handler {
       guard deliveries.isEmpty, grpc.dueForHTTP.isEmpty else { return 0 }
       return min(
         min(calls.deadlines.lookBy_ns, calls.ranges.wakeBy_ns), http.wakeBy_ns,
-        calls.disk.waiting.wakeBy_ns(calls.now_ns),
+        calls.disk.wakeBy_ns,
         min(calls.waiting.wakeBy_ns(calls.now_ns), calls.pacing.wakeBy_ns))
     }
   }
 
   package mutating func turn(_ table: inout ConnectionTable) {
     if !deliveries.isEmpty { deliver(&table) }
+    if _slowPath(calls.disk.policy.isDue(calls.now_ns)) { calls.disk.updatePolicy(now_ns: calls.now_ns) }
     if _slowPath(!calls.waiting.isEmpty) { resumeReads(&table) }
-    calls.disk.turn(now_ns: calls.now_ns, connections: table.count)
-    if _slowPath(!calls.disk.waiting.isEmpty) { resumeFetched(&table) }
+    if _slowPath(!calls.disk.isEmpty) { resumeDiskReads(&table) }
     if _slowPath(calls.now_ns >= calls.ranges.wakeBy_ns) { resumeRanges(&table) }
     native.turn(&calls, &table)
     http.turn(&calls, &table)
@@ -275,6 +275,7 @@ package struct Router: Handler {
   package mutating func closed(_ connection: ConnectionPointer) {
     if connection.pointee.parkedCalls > 0 { calls.server.connectionClosed(calls.address(of: connection)) }
     if connection.pointee.deferredResponses > 0 {
+      calls.disk.connectionClosed(connection)
       calls.waiting.connectionClosed(now_ns: calls.now_ns)
       calls.server.stopReading(forConnectionOf: calls.address(of: connection))
     }

@@ -9,7 +9,7 @@ import NeedletailTransport
 /// Sendable: every word has one writer, and all accesses are relaxed atomics. A trivial handle.
 package struct ThreadMetrics: @unchecked Sendable {
   /// The layout: started[client version][rpc], handled[rpc][code], histogram[rpc], gRPC message bytes received and sent,
-  /// gRPC stream messages received[rpc] and sent[rpc], and the operations of read-only transactions.
+  /// gRPC stream messages received[rpc] and sent[rpc], the operations of read-only transactions, and the waits for the disk.
   private let words: UnsafeMutablePointer<UInt64>
   /// gRPC's codes are 0…16.
   static var codeCount: Int { 17 }
@@ -18,7 +18,8 @@ package struct ThreadMetrics: @unchecked Sendable {
   private static var messagesAt: Int { handlingAt + RPC.count * LatencyHistogram.wordCount }
   private static var streamedAt: Int { messagesAt + 2 }
   private static var operationsAt: Int { streamedAt + 2 * RPC.count }
-  private static var wordCount: Int { operationsAt + OperationTotals.wordCount }
+  private static var diskAt: Int { operationsAt + OperationTotals.wordCount }
+  private static var wordCount: Int { diskAt + 2 + LatencyHistogram.wordCount }
 
   package init() {
     words = .allocate(capacity: ThreadMetrics.wordCount)
@@ -74,6 +75,16 @@ package struct ThreadMetrics: @unchecked Sendable {
 
   package var messageBytesReceived: UInt64 { nt_counter_read(words + ThreadMetrics.messagesAt) }
   package var messageBytesSent: UInt64 { nt_counter_read(words + ThreadMetrics.messagesAt + 1) }
+
+  func countDiskRead() { nt_counter_add(words + ThreadMetrics.diskAt, 1) }
+
+  func setWaitingForDisk(_ count: Int) {
+    nt_counter_add(words + ThreadMetrics.diskAt + 1, UInt64(count) &- waitingForDisk)
+  }
+
+  package var diskReads: UInt64 { nt_counter_read(words + ThreadMetrics.diskAt) }
+  package var waitingForDisk: UInt64 { nt_counter_read(words + ThreadMetrics.diskAt + 1) }
+  package var diskWaits: LatencyHistogram { LatencyHistogram(words + ThreadMetrics.diskAt + 2) }
 
   package func free() { words.deallocate() }
 }

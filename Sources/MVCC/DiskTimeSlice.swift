@@ -1,4 +1,4 @@
-// Ends a time slice of a range scan that waits for the disk. A record count bounds the duration of a slice only while
+// Ends a time slice of a scan that waits for the disk, so that other reads get its thread. A record count bounds the duration of a slice only while
 // the records are in memory.
 import CNeedletail
 import NeedletailBackend
@@ -6,7 +6,7 @@ import NeedletailBackend
 struct DiskTimeSlice {
   /// Records read between clock checks. A slice reads at least this many, so a range always makes progress.
   static var records: Int { 8 }
-  private static var slice_ns: UInt64 { 200_000 }
+  private static var slice_ns: UInt64 { 50_000_000 }
 
   private var deadline_ns = nt_nanoseconds() + DiskTimeSlice.slice_ns
   private let reads = ThreadReads()

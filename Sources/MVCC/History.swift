@@ -1,6 +1,7 @@
 // Reads a past version of one key. The search goes back from the newest version through the `log` tree, always by the
 // longest link that does not overshoot.
 import NeedletailBackend
+import NeedletailBytes
 
 struct History {
   private let log: TreeView
@@ -38,15 +39,7 @@ struct History {
   private mutating func older(
     than version: Version, of key: UnsafeRawBufferPointer, at revision: UInt64
   ) throws(MVCCError) -> Version? {
-    var target = version.revision
-    var level = version.head.linkCount
-    while level > 0 {
-      level -= 1
-      if let link = version.head.link(level), link.main > revision {
-        target = link
-        break
-      }
-    }
+    let target = Self.row(before: version, at: revision)
     guard target <= version.revision else { throw .corrupt("a link points forward from \(version.revision)") }
     hops += 1
     let bytes = try LogKey(target).withBytes { (name) throws(MVCCError) in try log.find(name) }
@@ -59,6 +52,33 @@ struct History {
     // Each step must reach a strictly older version, so that corrupt links cannot cause an infinite loop.
     if let older, older.revision >= target { throw .corrupt("a version at \(target.main) that is not older") }
     return older
+  }
+
+  @inline(__always) private static func row(before version: Version, at revision: UInt64) -> Revision {
+    for level in (0..<version.head.linkCount).reversed() {
+      if let link = version.head.link(level), link.main > revision { return link }
+    }
+    return version.revision
+  }
+
+  /// Takes the searches from several versions one step at a time, so that their disk reads overlap.
+  func request(from newest: [Version], at revision: UInt64, valueBytes: Int) {
+    var (versions, names) = (newest, OutBuffer())
+    defer { names.free() }
+    while case let rows = versions.filter({ $0.revision.main > revision }).map({ Self.row(before: $0, at: revision) }),
+      !rows.isEmpty
+    {
+      names.removeAll()
+      for row in rows { try? LogKey(row).withBytes { names.append($0) } }
+      let keys = rows.indices.map {
+        UnsafeRawBufferPointer(rebasing: names.bytes[($0 * LogKey.size)...].prefix(LogKey.size))
+      }
+      versions = (0..<log.request(keys, valueBytes: valueBytes)).compactMap { i in
+        let older = try? log.find(keys[i]).flatMap { try LogRow($0).replacedVersion() }
+        // Corrupt links must not cause an infinite loop.
+        return older.flatMap { $0.revision < rows[i] && Self.row(before: $0, at: revision) < rows[i] ? $0 : nil }
+      }
+    }
   }
 }
 

@@ -12,6 +12,7 @@ extension RangeReader {
 
   /// Entries of a tree in the range. O(log n).
   func entries(of tree: TreeView) throws(MVCCError) -> UInt64 {
+    if tree.isCold, range.kind == .bounded { tree.request([range.lower, range.upper], valueBytes: 0) }
     switch range.kind {
     case .single: return range.lower.count > store.keyLimit ? 0 : try tree.find(range.lower) == nil ? 0 : 1
     case .unbounded: return tree.count &- (try tree.position(of: range.lower))
@@ -88,7 +89,7 @@ struct HistoricalCounter: ~Copyable {
   }
 
   private mutating func correct() throws(MVCCError) {
-    let row = try LogRow(try changes.record)
+    let row = try LogRow(try changes.pair.record)
     if reader.range.contains(row.key) {
       let key = PinnedKey(bytes: row.key)
       let existed = existsAtLast.updateValue(row.kind == .put, forKey: key)

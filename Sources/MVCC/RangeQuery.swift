@@ -49,6 +49,11 @@ package struct RangeQuery {
     minModRevision | maxModRevision | minCreateRevision | maxCreateRevision != 0
   }
 
+  /// The most entries that the range scans. One beyond the limit shows that there are more. For other orders, see `SortedRun`.
+  var scannedMax: Int {
+    limit > 0 && limit < .max && !hasFilters && (target == .key || order == .none) ? Int(limit) + 1 : .max
+  }
+
   func passes(createRevision: UInt64, modRevision: UInt64) -> Bool {
     let create = Int64(clamping: createRevision)
     let mod = Int64(clamping: modRevision)

@@ -7,7 +7,8 @@ struct ScanEntry {
   var fields = UnsafeRawBufferPointer(start: nil, count: 0)
 }
 
-/// Implemented by non-generic structs of this module, so that loops over them specialise.
+/// Implemented by non-generic structs of this module, so that loops over them specialise. Their `entriesMax` says how
+/// many entries the caller will read at most, and affects only what a cold reader requests.
 protocol RangeScan: ~Copyable {
   /// Moves to the next entry of the range. Returns false at the end, and must not be called again after that. Throws
   /// `scanLimitExceeded` if the budget is exhausted, and can resume after a refill.
@@ -37,24 +38,31 @@ struct LatestScan: ~Copyable, RangeScan {
   private let range: KeyRange
   private let budget: ReadBudget
   private var isStarted = false
+  /// Never for a single key, whose successor might have to be read from disk.
+  private var steps = false
   private var end = RangeEnd()
+  private let entriesMax: Int
 
-  init(_ state: StoreState, _ range: KeyRange) {
+  init(_ state: StoreState, _ range: KeyRange, entriesMax: Int = .max) {
     cursor = state.current.cursor()
-    self.range = range
+    (self.range, self.entriesMax) = (range, entriesMax)
     budget = state.budget
   }
 
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
     try budget.take()
-    let found = isStarted ? try cursor.step() : try cursor.move(to: range.lower)
-    isStarted = true
-    guard found else { return false }
+    guard steps ? try cursor.step() : try start() else { return false }
     let (key, record) = try cursor.pair
     guard end.admits(key, at: cursor, range) else { return false }
     entry.key = key
     entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     return true
+  }
+
+  private mutating func start() throws(MVCCError) -> Bool {
+    guard !isStarted else { return false }
+    (isStarted, steps) = (true, range.kind != .single)
+    return try cursor.enter(range, descends: false, entriesMax)
   }
 }
 
@@ -64,16 +72,17 @@ struct DescendingScan: ~Copyable, RangeScan {
   private let range: KeyRange
   private let budget: ReadBudget
   private var isStarted = false
+  private let entriesMax: Int
 
-  init(_ state: StoreState, _ range: KeyRange) {
+  init(_ state: StoreState, _ range: KeyRange, entriesMax: Int = .max) {
     cursor = state.current.cursor()
-    self.range = range
+    (self.range, self.entriesMax) = (range, entriesMax)
     budget = state.budget
   }
 
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
     try budget.take()
-    let found = isStarted ? try cursor.stepBack() : try cursor.moveToLast(of: range)
+    let found = isStarted ? try cursor.stepBack() : try cursor.enter(range, descends: true, entriesMax)
     isStarted = true
     guard found else { return false }
     let (key, record) = try cursor.pair
@@ -104,6 +113,7 @@ struct HistoricalScan: ~Copyable, RangeScan {
   private let range: KeyRange
   private let revision: UInt64
   private let descends: Bool
+  private let entriesMax: Int
   private var history: History
   private let budget: ReadBudget
   /// Tombstones up to this revision may be removed on one member and not yet on another, so they are not charged to the
@@ -112,12 +122,12 @@ struct HistoricalScan: ~Copyable, RangeScan {
   /// The flat cost, in records, of reading an older version, regardless of the log rows it takes.
   private static let historyCost = 8
 
-  init(_ reader: RangeReader, descends: Bool) {
+  init(_ reader: RangeReader, descends: Bool, entriesMax: Int = .max) {
     living = reader.state.current.cursor()
     dead = reader.state.graveyard.cursor()
     range = reader.range
     revision = reader.revision
-    self.descends = descends
+    (self.descends, self.entriesMax) = (descends, entriesMax)
     history = History(reader.state.log)
     budget = reader.state.budget
     uncounted = reader.state.isBatch ? reader.state.compacted : 0
@@ -150,9 +160,11 @@ struct HistoricalScan: ~Copyable, RangeScan {
   /// Moves to whichever cursor's key is next in scan order. Returns false when both are past the range.
   @inline(__always)
   private mutating func advance() throws(MVCCError) -> Bool {
+    if _slowPath(range.kind == .single), position != .beforeFirst { return false }
     if position != .dead {
       let found =
-        position == .living ? try living.step(descends: descends) : try living.enter(range, descends: descends)
+        position == .living
+        ? try living.step(descends: descends) : try living.enter(range, descends: descends, entriesMax)
       liveKey = nil
       if found {
         let key = try living.name
@@ -160,7 +172,8 @@ struct HistoricalScan: ~Copyable, RangeScan {
       }
     }
     if position != .living {
-      let found = position == .dead ? try dead.step(descends: descends) : try dead.enter(range, descends: descends)
+      let found =
+        position == .dead ? try dead.step(descends: descends) : try dead.enter(range, descends: descends, entriesMax)
       deletedKey = found ? try dead.name : nil
       if let key = deletedKey, !range.isInside(key, descends: descends) { deletedKey = nil }
     }
@@ -207,8 +220,12 @@ extension Cursor {
     do { return try previous() } catch { throw .storage(error) }
   }
 
-  mutating func enter(_ range: KeyRange, descends: Bool) throws(MVCCError) -> Bool {
-    descends ? try moveToLast(of: range) : try move(to: range.lower)
+  mutating func enter(_ range: KeyRange, descends: Bool, _ entriesMax: Int) throws(MVCCError) -> Bool {
+    if isCold, range.kind != .single {
+      let upper = range.kind == .bounded ? range.upper : nil
+      request(ScanExtent(lower: range.lower, upper: upper, descends: descends, entriesMax: entriesMax))
+    }
+    return descends ? try moveToLast(of: range) : try move(to: range.lower)
   }
 
   mutating func step(descends: Bool) throws(MVCCError) -> Bool { descends ? try stepBack() : try step() }

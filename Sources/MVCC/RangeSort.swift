@@ -71,11 +71,9 @@ final class SortedRun {
     self.reader = reader
     budget = reader.state.isBatch ? reader.store.applyingSortBudget : reader.store.sortBudget
     self.query = query
-    scan = AnyScan(reader, descends: false)
-    let limit = query.limit > 0 ? UInt64(query.limit) : UInt64.max
-    let pushesLimitDown = query.order == .none && !query.hasFilters && query.limit > 0
-    scannedMax = pushesLimitDown ? limit + 1 : UInt64.max
-    keptMax = limit
+    scan = AnyScan(reader, query)
+    scannedMax = UInt64(query.scannedMax)
+    keptMax = query.limit > 0 ? UInt64(query.limit) : UInt64.max
   }
 
   deinit {

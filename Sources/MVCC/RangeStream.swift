@@ -18,6 +18,7 @@ package final class RangeStream {
   }
 
   private let reader: ReaderHandle
+  private let view: SnapshotView
   private let range: RangeReader
   private let query: RangeQuery
   private let keys: UnsafeMutableRawPointer
@@ -50,7 +51,8 @@ package final class RangeStream {
     let room = UnsafeMutableRawBufferPointer.allocate(
       byteCount: max(1, asked.key.count + asked.rangeEnd.count), alignment: 1)
     budget = ReadBudget.make()
-    let state = store.state(reader.pin(), budget)
+    view = reader.pin()
+    let state = store.state(view, budget)
     var query = asked
     if let start = room.baseAddress {
       if let key = asked.key.baseAddress { start.copyMemory(from: key, byteCount: asked.key.count) }
@@ -70,7 +72,7 @@ package final class RangeStream {
     keys = room.baseAddress.unsafelyUnwrapped
     let isSorted = query.target != .key && !query.countOnly
     sorted = isSorted && !range.range.isEmpty ? SortedRun(range, query) : nil
-    scan = isSorted || query.countOnly ? AnyScan() : AnyScan(range, descends: query.order == .descend)
+    scan = isSorted || query.countOnly ? AnyScan() : AnyScan(range, query)
     store.openStreams.add(1, ordering: .relaxed)
     let start = head.reserve(ResponseHeaderEncoder.maxSize)
     head.advance(store.header.write(start, revision: state.revision, term: query.term) - start)
@@ -90,6 +92,11 @@ package final class RangeStream {
     reader.unpin()
     reader.free()
   }
+
+  package var isCold: Bool { range.state.current.isCold }
+
+  /// Has the next step read ahead from its start.
+  package func expectMisses() { view.expectMisses() }
 
   /// Moves to the next pair that passes the filters. Returns false at the end of the range or at the limit.
   private func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
@@ -117,7 +124,7 @@ package final class RangeStream {
 
   /// Runs `body` with a fresh budget. Returns false if the budget ran out first.
   private func step(recordsMax: Int, _ body: () throws(MVCCError) -> Bool) throws(MVCCError) -> Bool {
-    budget.refill(recordsMax, yieldsToDisk: range.state.current.isLargerThanMemory)
+    budget.refill(recordsMax, yieldsToDisk: isCold)
     do throws(MVCCError) { return try body() } catch .scanLimitExceeded { return false }
   }
 
@@ -129,7 +136,7 @@ package final class RangeStream {
       seen = 0
       emitted = 0
       ended = nil
-      scan = query.countOnly ? AnyScan() : AnyScan(range, descends: query.order == .descend)
+      scan = query.countOnly ? AnyScan() : AnyScan(range, query)
       return true
     }
   }
@@ -225,16 +232,17 @@ struct AnyScan: ~Copyable, RangeScan {
   private var descending: DescendingScan?
   private var past: HistoricalScan?
 
-  init(_ reader: RangeReader, descends: Bool) {
+  init(_ reader: RangeReader, _ query: RangeQuery) {
+    let descends = query.target == .key && query.order == .descend
     latest = nil
     descending = nil
     past = nil
     if !reader.isLatest {
-      past = HistoricalScan(reader, descends: descends)
+      past = HistoricalScan(reader, descends: descends, entriesMax: query.scannedMax)
     } else if descends {
-      descending = DescendingScan(reader.state, reader.range)
+      descending = DescendingScan(reader.state, reader.range, entriesMax: query.scannedMax)
     } else {
-      latest = LatestScan(reader.state, reader.range)
+      latest = LatestScan(reader.state, reader.range, entriesMax: query.scannedMax)
     }
   }
 

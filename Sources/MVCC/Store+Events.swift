@@ -45,7 +45,10 @@ extension Store {
     guard after < state.revision else { return after }
     guard after + 1 >= oldestEvents(view) else { throw .compacted }
     var reader = EventReader(self, state)
-    let end = try reader.gather(after: after, window, wants)
+    var end = try reader.gather(after: after, window, wants)
+    if state.current.isCold || database.expectsMisses {
+      end = reader.request(through: end, valueBytes: window.bytesMax)
+    }
     try reader.resolve(at: end)
     return reader.give(bytesMax: window.bytesMax, through: end, body)
   }
@@ -76,7 +79,7 @@ private struct EventReader {
     var isValid = try LogKey(Revision(main: after + 1, sub: 0)).withBytes { (name) throws(MVCCError) in
       try cursor.move(to: name)
     }
-    var rows = 0
+    var (rows, coldBytes) = (0, 0)
     var reached = after
     var (revisionBytes, revisionStart) = (0, 0)
     while isValid {
@@ -84,17 +87,19 @@ private struct EventReader {
       guard revision.main <= state.revision else { throw .corrupt("a log row beyond revision \(state.revision)") }
       if revision.main != reached {
         // All revisions up to `reached` are complete, so the window may end here.
-        if rows >= window.rowsMax || changes.count >= window.changesMax, reached > after { return reached }
+        let isFull = rows >= window.rowsMax || changes.count >= window.changesMax || coldBytes >= window.bytesMax
+        if isFull, reached > after { return reached }
         // Revisions that changed nothing have no rows.
         reached = revision.main
         (revisionBytes, revisionStart) = (0, changes.count)
       }
-      let row = try LogRow(try cursor.record)
+      let row = try LogRow(try cursor.pair.record)
       if wants(row.key) {
         let event = ChangeEvent(revision: revision, isDelete: row.kind == .delete, key: row.key)
         let replaced = try row.replacedVersion()
         changes.append(Change(event: event, replaced: replaced))
         revisionBytes += MemoryLayout<Change>.stride + row.key.count + (replaced?.fields.count ?? 0)
+        if cursor.isCold { coldBytes += replaced?.fields.count ?? 0 }
         if revisionBytes > window.revisionBytesMax {
           changes.removeSubrange(revisionStart...)
           return reached - 1
@@ -104,6 +109,16 @@ private struct EventReader {
       isValid = try cursor.step()
     }
     return state.revision
+  }
+
+  /// Starts the disk reads of `resolve`. Returns a lower end if large values fill the window, so that the others are not
+  /// read in vain.
+  mutating func request(through end: UInt64, valueBytes: Int) -> UInt64 {
+    let puts = Array(changes.lazy.map(\.event).filter { !$0.isDelete }.prefix(ExpectedKeys.countMax))
+    let count = state.requestVersions(of: puts.map(\.key), at: end, valueBytes: valueBytes)
+    guard count < puts.count else { return end }
+    changes.removeAll { $0.event.revision.main > puts[count].revision.main }
+    return puts[count].revision.main
   }
 
   /// Finds each put's fields and each change's previous pair. `end` is the window's last revision.

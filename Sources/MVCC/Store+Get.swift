@@ -20,11 +20,6 @@ extension Store {
     return true
   }
 
-  /// Whether a plain get of `key` can be served without waiting for the disk.
-  package func isInMemory(_ view: SnapshotView, _ key: UnsafeRawBufferPointer) -> Bool {
-    view.tree(current).isInMemory(key)
-  }
-
   /// Finds the records of several plain gets at once, so that their cache misses overlap. The keys must not be empty or
   /// longer than `keyLimit`. Returns false if any lookup fails. The caller then runs each as a single get, which
   /// reports its own error.

@@ -35,13 +35,14 @@ extension Store {
     var isValid = try LogKey(Revision(main: main, sub: first)).withBytes { (name) throws(MVCCError) in
       try cursor.move(to: name)
     }
-    var rows = 0
+    var (rows, requested) = (0, 0)
     var goesOn = true
     while isValid {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main == main else { return nil }
       guard goesOn, rows < rowsMax else { return revision.sub }
-      let row = try LogRow(try cursor.record)
+      if cursor.isCold, rows >= requested { requested = rows + (try state.requestEvents(from: revision, wants)) }
+      let row = try LogRow(try cursor.pair.record)
       if wants(row.key) { goesOn = body(try state.event(of: row, at: revision)) }
       rows += 1
       isValid = try cursor.step()
@@ -51,6 +52,22 @@ extension Store {
 }
 
 extension StoreState {
+  /// Starts the disk reads for the next rows of a revision. Returns their number.
+  fileprivate func requestEvents(from first: Revision, _ wants: (UnsafeRawBufferPointer) -> Bool) throws(MVCCError)
+    -> Int
+  {
+    var cursor = log.cursor()
+    var isValid = try LogKey(first).withBytes { (name) throws(MVCCError) in try cursor.move(to: name) }
+    var (rows, bytes, keys) = (0, 0, [UnsafeRawBufferPointer]())
+    while isValid, rows < 256, bytes < MemoryLimit.loadBytes, try LogKey.decode(try cursor.name).main == first.main {
+      let record = try cursor.pair.record
+      if case let row = try LogRow(record), row.kind == .put, wants(row.key) { keys.append(row.key) }
+      (rows, bytes, isValid) = (rows + 1, bytes + record.count, try cursor.step())
+    }
+    _ = requestVersions(of: keys, at: first.main, valueBytes: MemoryLimit.loadBytes)
+    return rows
+  }
+
   fileprivate func event(of row: LogRow, at revision: Revision) throws(MVCCError) -> ChangeEvent {
     var event = ChangeEvent(revision: revision, isDelete: row.kind == .delete, key: row.key)
     if !event.isDelete { event.fields = try made(row.key, at: revision) }

@@ -20,9 +20,6 @@ extension Store {
         var query = query
         // A stream of separate messages, which the gateway uses, can only be in key order.
         query.prefersStream = query.prefersStream && query.rangeEnd.count > 0 && query.target == .key
-        if query.prefersStream, hasFewStreams, state.current.isLargerThanMemory {
-          budget.refill(records, yieldsToDisk: true)
-        }
         try generalRange(state, query, min(inlineLimit, query.atOnce), into: &out)
       }
     } catch {
@@ -122,13 +119,13 @@ struct RangeReader {
     let descends = query.order == .descend
     var page = PageCount(self, query)
     if isLatest && descends {
-      var scan = DescendingScan(state, range)
+      var scan = DescendingScan(state, range, entriesMax: query.scannedMax)
       (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     } else if isLatest {
-      var scan = LatestScan(state, range)
+      var scan = LatestScan(state, range, entriesMax: query.scannedMax)
       (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     } else {
-      var scan = HistoricalScan(self, descends: descends)
+      var scan = HistoricalScan(self, descends: descends, entriesMax: query.scannedMax)
       (emitted, seen, more) = try emit(&scan, query, &page, into: &out)
     }
     assert(emitted <= seen)
@@ -190,7 +187,7 @@ struct RangeReader {
       var state = state
       state.budget = budget
       let reader = RangeReader(store: store, state: state, range: range, revision: revision, bound: bound)
-      var scan = AnyScan(reader, descends: query.order == .descend)
+      var scan = AnyScan(reader, query)
       var (entry, bytes, left) = (ScanEntry(), 0, limit)
       while bytes <= bound, left > 0, try scan.next(&entry) {
         bytes += try Self.size(of: entry, keysOnly: query.keysOnly)

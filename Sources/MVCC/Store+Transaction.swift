@@ -26,6 +26,7 @@ extension Store {
     do throws(MVCCError) {
       return try ReadBudget.with(recordsMax, goesOn: goesOn) { (budget) throws(MVCCError) in
         let state = state(view, budget)
+        if state.current.isCold { state.request(transaction, valueBytes: 16 * MemoryLimit.loadBytes) }
         var path = try TransactionPath(transaction, in: state, self)
         try transaction.check(&path, in: state, self)
         let start = out.reserve(ResponseHeaderEncoder.maxSize)

@@ -34,7 +34,7 @@ extension StoreWriter {
     victims.removeAll()
     var cursor: Cursor
     do { cursor = try batch.cursor(store.current) } catch { throw .storage(error) }
-    var isValid = try cursor.move(to: range.lower)
+    var isValid = try cursor.enter(range, descends: false, .max)
     while isValid, victims.count < roundBytes {
       let key = try cursor.name
       guard range.isBelowUpper(key) else { break }

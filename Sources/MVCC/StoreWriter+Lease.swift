@@ -33,7 +33,13 @@ extension StoreWriter {
     do { tree = try batch.view(store.lease) } catch { throw .storage(error) }
     var keys = try LeaseKeys.all(of: id, tree)
     if mutant(.appliesInHashOrder) { keys = Array(Set(keys)) }
-    try change { () throws(MVCCError) in for key in keys { try delete(batch, leased: key) } }
+    try change { () throws(MVCCError) in
+      var requested = 0
+      for (i, key) in keys.enumerated() {
+        if i >= requested, batch.isCold { requested = request(keys[i...], batch) }
+        try delete(batch, leased: key)
+      }
+    }
     LeaseName.build(id, in: &leaseName)
     try remove(batch, store.lease, leaseName.bytes)
     let start = out.reserve(ResponseHeaderEncoder.maxSize)

@@ -86,7 +86,7 @@ extension Transaction {
     return isFound
   }
 
-  private func forEachChosen(
+  func forEachChosen(
     _ path: inout TransactionPath, _ body: (Operation) throws(MVCCError) -> Void
   ) throws(MVCCError) {
     for operation in path.next() ? success : failure {

@@ -11,8 +11,8 @@ import NeedletailRaft
 /// published. A discarded commit produces no responses.
 package final class Applier {
   private let store: Store
-  private let writer: StoreWriter
-  private let isReplica: Bool
+  let writer: StoreWriter
+  let isReplica: Bool
   // Only one thread at a time uses these fields, so run-time exclusivity checks are disabled.
 
   /// The responses of the current commit: their concatenated bodies, and their reply addresses.
@@ -131,8 +131,12 @@ package final class Applier {
         var next = list.first
         var last: (index: UInt64, term: UInt64) = (0, 0)
         (count, byteCount) = (0, 0)
+        var requested = 0
         while let entry = next, count == 0 || responses.count < responseBytesMax {
-          if count % Applier.expectedMax == 0, entry.pointee.next != nil { expect(from: entry, batch) }
+          if _slowPath(batch.isCold), count >= requested { requested = count + request(from: entry, batch) }
+          if count >= requested, count % Applier.expectedMax == 0, entry.pointee.next != nil {
+            expect(from: entry, batch)
+          }
           if !mutant(.refusalEndsCommit) || !wasRejected { try apply(entry, batch) }
           try batch.spillIfNeeded()
           last = (entry.pointee.index, entry.pointee.term)
@@ -170,21 +174,6 @@ package final class Applier {
   }
 
   private func noteFailure() { if let last = outcomes.indices.last { outcomes[last].succeeded = false } }
-
-  private static var expectedMax: Int { 16 }
-
-  /// Prefetches the pages of the next puts as a group.
-  private func expect(from first: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) {
-    withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: Applier.expectedMax) { keys in
-      var count = 0
-      for entry in sequence(first: first, next: { $0.pointee.next }).prefix(Applier.expectedMax) {
-        guard let key = Command.key(ofPut: entry.bytes) else { continue }
-        keys.initializeElement(at: count, to: key)
-        count += 1
-      }
-      if count > 1 { writer.expect(batch, UnsafeBufferPointer(rebasing: keys[..<count])) }
-    }
-  }
 
   private func endCommit(isPublished: Bool) {
     if case .some = membersBefore, let before = membersBefore.take(), !isPublished { members = before }

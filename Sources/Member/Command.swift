@@ -269,8 +269,13 @@ package struct LeaseEvent: Sendable {
 
 extension StatusError {
   package init(_ error: MVCCError) {
-    self.init(StatusCode(rawValue: error.code) ?? .unknown, error.message)
+    self =
+      error == .storage(.notInMemory)
+      ? .notInMemory : .init(StatusCode(rawValue: error.code) ?? .unknown, error.message)
   }
+
+  /// The call must wait for the disk. No client sees this.
+  package static var notInMemory: StatusError { StatusError(.internal, "needletail: a page is not in memory") }
 }
 
 extension AlarmMember {

@@ -60,12 +60,19 @@ extension KVServer {
       try leader(prefix, end, view, into: &out)
       return true
     }
-    let body = [UInt8](body)
-    try reads.read(reply) { (view, goesOn, out) throws(StatusError) in
+    try leaderInBackground([UInt8](body), reply, caller)
+    return false
+  }
+
+  /// `body` must be a valid LeaderRequest.
+  func leaderInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?, extraPlaces: Int = 0)
+    throws(StatusError)
+  {
+    let (prefix, end) = QueueKeys.bounds(body.withUnsafeBytes { try? LeaderRequest($0).name } ?? [])
+    try reads.read(reply, extraPlaces: extraPlaces) { (view, goesOn, out) throws(StatusError) in
       try self.authorize(.leader, body, caller)
       try self.leader(prefix, end, view, goesOn, into: &out)
     }
-    return false
   }
 
   private func leader(

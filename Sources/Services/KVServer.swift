@@ -125,8 +125,6 @@ package final class KVServer: Service {
     store.find(view, key, into: &record)
   }
 
-  package func isInMemory(_ view: SnapshotView, _ key: UnsafeRawBufferPointer) -> Bool { store.isInMemory(view, key) }
-
   /// See `Store.appendStart`.
   package func appendStart(
     _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, into out: inout OutBuffer
@@ -259,9 +257,11 @@ package final class KVServer: Service {
   }
 
   /// `body` must be a validated, read-only transaction.
-  private func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?) throws(StatusError) {
+  func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?, extraPlaces: Int = 0)
+    throws(StatusError)
+  {
     let (store, term) = (store, status.term.load(ordering: .relaxed))
-    try reads.read(reply) { (view, goesOn, out) throws(StatusError) in
+    try reads.read(reply, extraPlaces: extraPlaces) { (view, goesOn, out) throws(StatusError) in
       try self.authorize(.txn, body, caller)
       let failure: MVCCError? = body.withUnsafeBytes { body in
         do throws(MVCCError) {

@@ -53,10 +53,10 @@ final class LongCalls<Job: Sendable>: @unchecked Sendable {
 
   // MARK: Any thread; never blocks
 
-  /// The response goes to the sink.
-  func post(_ job: Job, _ reply: ReplyAddress) throws(StatusError) {
+  /// The response goes to the sink. `extraPlaces` raises the limit for this call.
+  func post(_ job: Job, _ reply: ReplyAddress, extraPlaces: Int = 0) throws(StatusError) {
     guard !worker.isStopping else { throw StatusError.stopped }
-    guard count.wrappingAdd(1, ordering: .relaxed).newValue <= countMax else {
+    guard count.wrappingAdd(1, ordering: .relaxed).newValue <= countMax + extraPlaces else {
       count.wrappingSubtract(1, ordering: .relaxed)
       throw StatusError.tooManyRequests
     }

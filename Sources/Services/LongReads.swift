@@ -14,6 +14,8 @@ package final class LongReads: Service {
   let calls: LongCalls<Read>
   /// The maximum number of waiting reads, across all clients.
   static var waitingMax: Int { 64 }
+  /// Further places for small requests that are here only because their pages do not stay in memory.
+  static var uncached: (places: Int, bytesMax: Int) { (2_048, 16 << 10) }
 
   package init(_ store: Store, sink: any ReplySink) {
     self.store = store
@@ -26,7 +28,9 @@ package final class LongReads: Service {
   package func stop() { calls.stop() }
 
   /// Any thread; never blocks. The read uses a snapshot no older than this call. The response goes to the reply sink.
-  func read(_ reply: ReplyAddress, _ read: @escaping Read) throws(StatusError) { try calls.post(read, reply) }
+  func read(_ reply: ReplyAddress, extraPlaces: Int = 0, _ read: @escaping Read) throws(StatusError) {
+    try calls.post(read, reply, extraPlaces: extraPlaces)
+  }
 
   private func serve(_ call: LongCalls<Read>.Call) throws(StatusError) {
     let reader: ReaderHandle
@@ -34,6 +38,7 @@ package final class LongReads: Service {
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }
+    if store.database.expectsMisses { view.expectMisses() }
     var out = OutBuffer.fallible
     defer { out.free() }
     try call.job(view, { self.calls.goesOn() }, &out)

@@ -20,7 +20,9 @@ from harness import (
 from harness.disks import small_disk
 from harness.faults import Faults
 from harness.hosts import make_hosts
+from harness.slowdisk import is_on_disk, slow_disk
 from harness.waiting import retrying
+from harness.web import metric
 
 TXN, LEASE_KEEP_ALIVE = 4, 10
 KEYS = [b"/k/%02d" % number for number in range(12)]
@@ -403,7 +405,7 @@ def record(report, store, options, rng, path):
         worker.start()
     gate.wait_until_empty()
     deadline = time.monotonic() + options.seconds
-    kills = 0
+    kills = disk_waits = 0
 
     def operations():
         return sum(worker.done for worker in workers)
@@ -420,6 +422,8 @@ def record(report, store, options, rng, path):
         store.live(deadline - time.monotonic())
         wanted = max(OPERATIONS_MIN, OPERATIONS_PER_LIFE * (kills + 1))
         wait_for(f"{wanted} operations", lambda wanted=wanted: operations() > wanted or any(worker.failure for worker in workers))
+        if options.evict:
+            disk_waits += sum(metric(server.url, "needletail_disk_waits_total") for server in servers)
         end_life(servers)
         gate.close()
         gate.wait_until_empty()
@@ -441,6 +445,8 @@ def record(report, store, options, rng, path):
     report.check(
         done > OPERATIONS_PER_LIFE * kills and recorder.unknown > 0,
         f"{done} operations of {options.clients} clients over {kills} kills, {recorder.unknown} never answered")
+    if options.evict:
+        report.check(disk_waits > 0, f"{disk_waits:.0f} reads waited for the disk")
 
 
 def judge(options, path):
@@ -490,6 +496,10 @@ def tampered(lines):
 
 def run(report, programs, folder, options, rng):
     path = os.path.join(folder, "history.edn")
+    if options.evict:
+        if not is_on_disk(folder):
+            return report.skip("tmpfs has no disk", "nothing can be evicted")
+        os.environ.update(slow_disk(folder), EVICT="1")
     try:
         hosts = make_hosts(options.members) if options.hosts else []
     except PermissionError as error:
@@ -528,6 +538,7 @@ def arguments(parser):
     parser.add_argument("--leases", action="store_true", help="its leader serves reads under a lease")
     parser.add_argument("--disks", action="store_true", help="its disks fill up and stall, too; needs root")
     parser.add_argument("--hosts", action="store_true", help="its members have a network namespace each, and lose packets; needs root")
+    parser.add_argument("--evict", action="store_true", help="the pages of its databases are evicted continuously")
     parser.add_argument("--replica", action="store_true", help="clients also use a replica, which is killed more often")
     parser.add_argument("--clients", type=int, default=8, help="concurrent clients (8)")
 

@@ -18,7 +18,8 @@ from launcher import Launcher
 
 KIB, MIB = 1 << 10, 1 << 20
 OUT_OF_RANGE = 11
-PATHS = {RANGE: "/etcdserverpb.KV/Range", PUT: "/etcdserverpb.KV/Put"}
+TXN = 4
+PATHS = {RANGE: "/etcdserverpb.KV/Range", PUT: "/etcdserverpb.KV/Put", TXN: "/etcdserverpb.KV/Txn"}
 
 Request = tuple[int, bytes]
 Outcome = bytes | StatusError
@@ -69,8 +70,8 @@ class Native(Client):
 
 
 class GRPC(grpc.Connection):
-    def __init__(self, node: Node, token: str = "") -> None:
-        super().__init__(node.port, context=trusting(node) if node.tls else None)
+    def __init__(self, node: Node, token: str = "", **options: Any) -> None:
+        super().__init__(node.port, context=trusting(node) if node.tls else None, **options)
         self.headers = [("token", token)] if token else []
 
     def submit(self, requests: list[Request]) -> list[Any]:

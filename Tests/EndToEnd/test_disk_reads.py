@@ -7,7 +7,6 @@ import os
 import random
 import shutil
 import statistics
-import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
@@ -15,8 +14,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from harness import Failure, StatusError, eventually
+from harness import RANGE, Failure, StatusError, eventually, message
 from harness.node import Node
+from harness.slowdisk import is_on_disk
 from harness.testbed import TIMEOUT
 from harness.users import Caller, enable_users
 from harness.web import metric
@@ -62,7 +62,7 @@ def cgroup() -> Iterator[Path]:
 
 
 def require_disk(directory: Path) -> None:
-    if subprocess.check_output(["stat", "-f", "-c", "%T", directory], text=True).strip() == "tmpfs":
+    if not is_on_disk(directory):
         pytest.skip("tmpfs has no disk")
 
 
@@ -139,7 +139,6 @@ def bytes_read(node: Node) -> int:
 
 
 def test_cold_store_sorts_a_range_over_http(cold_store: Store) -> None:
-    """The JSON gateway streams only ranges in key order, so a sorted range must not become a stream there."""
     response = Caller(cold_store.node.port).do("kv/range", key=b"pods/005", range_end=b"pods/006", sort_target="MOD", limit=2, keys_only=True)
     assert (len(response["kvs"]), int(response["count"])) == (2, 100)
 
@@ -152,6 +151,18 @@ def test_cold_store_returns_exact_pages(cold_store: Store) -> None:
             for number, (request, rest) in enumerate(pages(b"pods/", sorted(model.pairs), 100, revision)):
                 model.check((first, second)[number % 2].pipeline([request])[0], rest, 100)
     assert bytes_read(node) > MEMORY // 2
+
+
+def test_concurrent_ranges_of_large_values_fit_in_the_memory(own_store: Store, cgroup: Path) -> None:
+    node, model, _ = own_store
+    values = random_values(b"large/", 60, MIB)
+    with Native(node) as writer:
+        model.put(writer, values)
+    restart_cold(node, cgroup)
+    ranges = [list(values)[number % 57 :][:3] for number in range(100)]
+    with closing(GRPC(node)) as connection:
+        for keys, response in zip(ranges, connection.pipeline([(RANGE, message(f1=keys[0], f2=keys[2])) for keys in ranges])):
+            model.check(response, keys[:2])
 
 
 # Gets that wait off their reactor
@@ -183,16 +194,6 @@ def test_cold_gets_wait_and_are_exact(cold_store: Store, connect: type[Connectio
         assert eventually(have_waited, TIMEOUT, pause=0)
 
 
-def test_only_connection_does_not_wait(cold_store: Store) -> None:
-    node, model, _ = cold_store
-    before = bytes_read(node)
-    with Native(node) as connection:
-        for keys in itertools.islice(cold_store.random_keys(2), 750):
-            model.check_gets(connection, keys)
-    assert bytes_read(node) - before > 20 * MIB
-    assert disk_waits(node) == 0
-
-
 def lock_in_cache(path: Path) -> mmap.mmap:
     """Reads the file into the cache. If the user may lock that much memory, no page is reclaimed until the mapping is closed."""
     with path.open("rb") as file:
@@ -203,9 +204,8 @@ def lock_in_cache(path: Path) -> mmap.mmap:
 
 
 def test_cached_gets_do_not_wait(evicted_store: Store) -> None:
-    node = evicted_store.node.start("--reactors=1").ready()
-    groups = evicted_store.random_keys(2)
-    with lock_in_cache(node.data / "member/db"), Native(node) as first, closing(GRPC(node)) as second:
+    node, groups = evicted_store.node, evicted_store.random_keys(2)
+    with lock_in_cache(node.data / "member/db"), Native(node.start("--reactors=1").ready()) as first, closing(GRPC(node)) as second:
         for _ in range(400):
             check_concurrent_gets(evicted_store, [first, second], groups)
     assert disk_waits(node) == 0
@@ -261,7 +261,6 @@ def test_cold_get_keeps_its_credential(own_store: Store, cgroup: Path) -> None:
     restart_cold(node, cgroup)
     root, alice = (Caller(node.port).log_in(name) for name in ("root", "alice"))
     groups = own_store.random_keys(20)
-    # The gets of an only connection do not wait.
     with Native(node) as connection, Native(node, root.token) as other:
 
         def has_waited(first: Caller, second: Caller) -> bool:
@@ -286,8 +285,7 @@ def test_cold_gets_of_a_client_that_does_not_read(own_store: Store, cgroup: Path
     restart_cold(node, cgroup)
     # A server that buffers every response should fail the check instead of being killed.
     limit_memory(cgroup, 4 * MEMORY)
-    # The gets of an only connection do not wait.
-    with Native(node) as other, Native(node):
+    with Native(node) as other:
 
         def has_waited() -> bool:
             before = disk_waits(node)

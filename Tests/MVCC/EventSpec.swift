@@ -81,6 +81,7 @@ extension Fixture {
   /// One revision's changes, some rows at a time.
   func changesInParts(_ spec: WindowSpec, of main: UInt64, rowsMax: Int) throws -> [WatchedEvent] {
     let snapshot = PinnedSnapshot(try database.makeReader())
+    if inParts { snapshot.view.expectMisses() }
     var out = OutBuffer()
     defer { out.free() }
     var place: UInt32? = 0

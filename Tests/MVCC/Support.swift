@@ -20,9 +20,10 @@ final class Fixture {
   private(set) var writer: StoreWriter
   private(set) var reader: ReaderHandle
   private(set) var index: UInt64 = 0
-  private let inParts: Bool
+  let inParts: Bool
+  var path: String { directory.file("db") }
 
-  /// `inParts`: deletions and batches take many steps where they would take one.
+  /// `inParts`: deletions and batches take many steps where they would take one, and reads request their pages.
   init(inParts: Bool = false) throws {
     self.inParts = inParts
     directory = try TemporaryDirectory()
@@ -70,6 +71,7 @@ final class Fixture {
     index += 1
     return try database.write { batch in
       try writer.begin(batch)
+      if inParts { batch.expectMisses() }
       var answers: [Result<Bytes, MVCCError>] = []
       for command in commands {
         let mark = out.count
@@ -153,6 +155,7 @@ final class Fixture {
   func range(_ request: RangeSpec) throws -> RangeAnswer {
     let view = reader.pin()
     defer { reader.unpin() }
+    if inParts { view.expectMisses() }
     var out = OutBuffer()
     defer { out.free() }
     try withBytes(request.key, request.end) { (key, end) throws(MVCCError) in

@@ -115,7 +115,9 @@ private func count(_ number: some BinaryInteger) -> String {
     let handshakes = HandshakePool.Limits(threads: 1)
     return [
       "Connections per reactor": count(reactor.connections),
-      "Gets waiting for the disk per reactor": count(DiskWaits.keysMax),
+      "Reads waiting for the disk per reactor": "\(count(DiskLimits.reads)), or \(size(DiskLimits.bytes)) of requests",
+      "Requests waiting for the disk per connection": size(DiskLimits.bytesPerConnection),
+      "Disk threads per reactor": count(DiskLimits.threads(reactors: 4)),
       "Pooled output buffers per reactor": size(BufferPool.bytesMax),
       "Connections per address": "none",
       "Queued logins": count(PasswordQueue<Void>.waitingMax),

@@ -48,10 +48,10 @@ struct FileWarmer: ~Copyable {
     let isHuge = fill(start, offset: offset, count: count)
     guard canBeHuge else { return }
     if isHuge, !keeps { hasMadeHugePage.store(true, ordering: .relaxed) }
-    if !isHuge, step.isForGood, madvise(start, count, Self.collapse) != 0, hasMadeHugePage.load(ordering: .relaxed) {
+    if !isHuge, step.isForGood, !collapse(start), hasMadeHugePage.load(ordering: .relaxed) {
       nt_unmap_pages(start, count)
       dropSmallFolios(offset, unmap)
-      _ = fill(start, offset: offset, count: count)
+      if !fill(start, offset: offset, count: count) { _ = collapse(start) }
     }
     // A page table that is left from small folios would keep a reader from mapping the huge page as one.
     if cached != 0, step.isForGood { unmap() }
@@ -62,6 +62,15 @@ struct FileWarmer: ~Copyable {
     guard seesCache, count > 0, let mapping = map(region * Self.regionBytes) else { return false }
     defer { mapping.unmap() }
     return cachedBytes(mapping.address, count) < count / 2
+  }
+
+  /// Fails with EAGAIN while a reader's system call or page fault holds one of the pages.
+  private func collapse(_ start: UnsafeMutableRawPointer) -> Bool {
+    for _ in 0..<4 {
+      if madvise(start, Self.regionBytes, Self.collapse) == 0 { return true }
+      guard errno == EAGAIN else { break }
+    }
+    return false
   }
 
   private func map(_ offset: Int) -> FileMapping? {
@@ -76,11 +85,16 @@ struct FileWarmer: ~Copyable {
     for i in 0..<2 { posix_fadvise(descriptor, offset + i * half, half, POSIX_FADV_DONTNEED) }
   }
 
-  /// Waits until the bytes are cached. Returns whether they are one huge page, which takes one fault instead of dozens.
+  /// Returns whether the bytes are one huge page, which takes one fault instead of dozens.
   private func fill(_ start: UnsafeMutableRawPointer, offset: Int, count: Int) -> Bool {
     let before = ThreadReads()
-    if madvise(start, count, Self.populate) == 0 { return ThreadReads().faults - before.faults <= 2 }
-    withUnsafeTemporaryAllocation(byteCount: requestBytesMax, alignment: 1) { buffer in
+    return awaitPages(start, offset: offset, count: count) && ThreadReads().faults - before.faults <= 2
+  }
+
+  /// Waits until the bytes are cached. Returns whether they are also mapped at `start`.
+  @discardableResult func awaitPages(_ start: UnsafeMutableRawPointer, offset: Int, count: Int) -> Bool {
+    if madvise(start, count, Self.populate) == 0 { return true }
+    withUnsafeTemporaryAllocation(byteCount: min(count, requestBytesMax), alignment: 1) { buffer in
       for position in stride(from: offset, to: offset + count, by: buffer.count) {
         // A part that cannot be read stays cold. The read that needs it reports the error.
         _ = pread(descriptor, buffer.baseAddress, buffer.count, position)

@@ -8,7 +8,7 @@ package struct ThreadReads: Equatable {
   /// Includes requested pages. Some kernels and file systems do not count them.
   package let bytes: Int
   /// The page faults that have waited for a read, including a requested one.
-  let waits: Int
+  package let waits: Int
   /// All page faults.
   let faults: Int
 
@@ -29,6 +29,8 @@ struct MissMeter {
     var policy = MissPolicy()
     /// Nil unless the store is a file on a disk.
     let cache: PageCache?
+    /// Set for a guarded view.
+    var residency: Unmanaged<ResidencyGuard>?
     /// The kernel's last answer.
     fileprivate var reads: ThreadReads?
     fileprivate var countsBytes = false

@@ -34,6 +34,8 @@ struct MissPolicy {
 
   var latency_ns: Int { measured_ns ?? Self.latencies_ns.upperBound }
 
+  mutating func stopTiming() { countdown = .max }
+
   /// Counts reads that are about to begin. If it returns true, time them and call `shouldAsk`.
   @inline(__always) mutating func shouldTime(reads: Int) -> Bool {
     countdown &-= reads

@@ -6,6 +6,7 @@
 import CNeedletail
 import Glibc
 import NeedletailThreads
+import Synchronization
 
 /// Unchecked Sendable: `monitor` guards all variables. It is never held during a disk read.
 final class PageCache: @unchecked Sendable {
@@ -21,9 +22,13 @@ final class PageCache: @unchecked Sendable {
   /// A forked child has none of the threads, and may have inherited a locked monitor.
   private let home = HomeProcess.mark()
   private var plan = WarmingPlan()
+  private var pace = WarmingPace()
   /// The mappings that are safe to advise.
   private var mappings: [FileMapping] = []
-  private var size: Int
+  private let fileBytes: Atomic<Int>
+  /// The file was not cached at the open, and no pass has ended since.
+  private let isUnwarmed = Atomic(false)
+  private let dropCount = Atomic(0)
   private var readsSinglePages = false
   private var (threads, stepsInProgress, isClosed) = (0, 0, false)
   /// Whether a step has used the disk since the last call of `stream`.
@@ -33,7 +38,8 @@ final class PageCache: @unchecked Sendable {
   /// Nothing may have been read through `mapping` yet. `add` must follow.
   init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, isServer: Bool) {
     self.warmer = warmer
-    (self.size, self.isServer) = (Int(size), isServer)
+    self.isServer = isServer
+    fileBytes = Atomic(Int(size))
     guard size > Self.smallFileBytes else { return }
     let seemsCached = (0..<4).allSatisfy {
       let offset = self.size / 15 * 4 * $0
@@ -41,10 +47,17 @@ final class PageCache: @unchecked Sendable {
         ? cachedBytes(mapping.address + offset, 1) == 1 : nt_reads_without_waiting(self.warmer.descriptor, offset) == 1
     }
     readsSinglePages = !seemsCached || !fits
+    isUnwarmed.store(!seemsCached, ordering: .relaxed)
     // Covers the meta pages of every page size.
     if !seemsCached { requestPages(mapping.address, requestBytesMax) }
   }
 
+  var expectsMisses: Bool { !fits || isUnwarmed.load(ordering: .relaxed) }
+
+  /// How often warming has dropped cached pages, to read them again as a huge one.
+  var drops: Int { dropCount.load(ordering: .relaxed) }
+
+  private var size: Int { fileBytes.load(ordering: .relaxed) }
   private var fits: Bool { !MemoryLimit.isExceeded(by: UInt64(size)) }
   private var regions: Int { (size + WarmingPlan.regionBytes - 1) / WarmingPlan.regionBytes }
 
@@ -66,7 +79,7 @@ final class PageCache: @unchecked Sendable {
 
   func resize(to newSize: UInt64) {
     monitor.locked {
-      size = Int(newSize)
+      fileBytes.store(Int(newSize), ordering: .relaxed)
       if !fits { setReadsSinglePages(true) }
     }
   }
@@ -101,6 +114,7 @@ final class PageCache: @unchecked Sendable {
     guard enterAsReader() else { return }
     defer { leave() }
     let now_ns = monotonicNanoseconds()
+    if isServer { pace.noteMiss(now_ns: now_ns) }
     if now_ns >= limitExpiry_ns {
       // The cause may be a lower limit.
       MemoryLimit.refresh()
@@ -122,6 +136,11 @@ final class PageCache: @unchecked Sendable {
     for offset in stride(from: bytes.lowerBound, to: bytes.upperBound, by: requestBytesMax) where home.isHere {
       posix_fadvise(warmer.descriptor, offset, min(requestBytesMax, bytes.upperBound - offset), POSIX_FADV_WILLNEED)
     }
+  }
+
+  /// Unlike a load, this is safe for free pages, which a shrink may cut off at any time.
+  func awaitPages(_ base: UnsafeRawPointer, offset: Int, count: Int) {
+    warmer.awaitPages(.init(mutating: base + offset), offset: offset, count: count)
   }
 
   func markAsUsed(_ offset: Int) { if home.isHere { _ = nt_reads_without_waiting(warmer.descriptor, offset) } }
@@ -180,10 +199,19 @@ final class PageCache: @unchecked Sendable {
     while goesOn {
       Forks.delay()
       monitor.lock()
+      awaitGap()
       goesOn = takeNextStep()
       if !goesOn { threads -= 1 }
       monitor.signal()
       leave()
+    }
+  }
+
+  private func awaitGap() {
+    while plan.isPassing, !isClosed {
+      let remaining = min(1, Double(plan.stepCount) / Double(regions))
+      guard let start_ns = pace.begin(remaining: remaining, now_ns: monotonicNanoseconds()) else { return }
+      monitor.wait(until_ns: start_ns)
     }
   }
 
@@ -199,15 +227,25 @@ final class PageCache: @unchecked Sendable {
     let (count, earlierCount) = (bytes(of: step.region), earlier.map(bytes) ?? 0)
     stepsInProgress += 1
     monitor.unlock()
-    let before = ThreadReads()
+    let (before, start_ns) = (ThreadReads(), monotonicNanoseconds())
     warmer.warm(step, count: count) { monitor.locked { unmap(step.region) } }
-    let usedDisk = ThreadReads() != before
+    let after = ThreadReads()
+    let usedDisk = after != before
     let isLost = usedDisk && earlier.map { warmer.isEvicted($0, count: earlierCount) } == true
     monitor.lock()
     stepsInProgress -= 1
     hasRead = hasRead || usedDisk
-    plan.finish(step, isEarlierLost: isLost, isLast: stepsInProgress == 0, now_ns: monotonicNanoseconds())
-    if plan.isWarm, fits { setReadsSinglePages(false) }
+    let now_ns = monotonicNanoseconds()
+    pace.noteEnd(
+      hasRead: after.bytes - before.bytes >= WarmingPlan.regionBytes / 8 * 7, took_ns: now_ns - start_ns, now_ns: now_ns
+    )
+    plan.finish(step, isEarlierLost: isLost, isLast: stepsInProgress == 0, now_ns: now_ns)
+    if isServer, pace.isDiskFast { plan.isDiskFast = true }
+    if !plan.isPassing { pace = WarmingPace() }
+    if plan.isWarm, fits {
+      setReadsSinglePages(false)
+      isUnwarmed.store(false, ordering: .relaxed)
+    }
     monitor.signal()
   }
 
@@ -216,5 +254,6 @@ final class PageCache: @unchecked Sendable {
     for mapping in mappings where offset < mapping.capacity {
       nt_unmap_pages(mapping.address + offset, WarmingPlan.regionBytes)
     }
+    dropCount.add(1, ordering: .relaxed)
   }
 }

@@ -57,8 +57,9 @@ struct WarmingPlan {
   private var steps: [Step] = []
   /// The regions that this pass has read, and how many of them were found evicted.
   private var (warmed, losses) = ([Int](), 0)
-  /// Whether the misses before the pass were those of a local disk, which CPU time limits rather than bandwidth.
-  private var isDiskFast = false
+  /// Whether the disk is a local one, which CPU time limits rather than bandwidth. The misses before a pass show that, and
+  /// in a server the steps do too.
+  var isDiskFast = false
 
   /// With two, a slow disk works while the other thread prepares its read. More would delay the readers' own misses.
   var threadsMax: Int { isDiskFast ? 4 : 2 }

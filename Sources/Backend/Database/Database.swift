@@ -207,6 +207,11 @@ public final class Database: @unchecked Sendable {
     return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, tables: tables, cache: cache)
   }
 
+  package var isOnDisk: Bool { cache != nil }
+
+  /// Whether the file is larger than memory, or was not cached at the open and has not been warmed. Takes no lock.
+  package var expectsMisses: Bool { cache?.expectsMisses == true }
+
   /// Starts reading the whole file into the page cache, if it fits in half of the memory.
   package func startWarming() { cache?.startWarming() }
 

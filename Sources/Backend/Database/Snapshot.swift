@@ -129,11 +129,15 @@ package struct SnapshotView {
     snapshot.pointee.treeCount > namedTreesMax ? tree(NeedletailBackend.containerTree) : nil
   }
 
+  @inline(__always) var source: PageSource {
+    PageSource(
+      base: base, shift: shift, pageSize: pageSize, limit: snapshot.pointee.limit, verified: verified, scratch: nil,
+      meter: meter)
+  }
+
   package func tree(_ id: TreeID) -> TreeView {
     TreeView(
-      source: PageSource(
-        base: base, shift: shift, pageSize: pageSize, limit: snapshot.pointee.limit, verified: verified,
-        scratch: nil, meter: meter),
+      source: source,
       root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty,
       hints: Int(id.raw) < treesMax ? hints : nil, id: id)
   }

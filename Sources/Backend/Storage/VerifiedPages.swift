@@ -83,6 +83,11 @@ struct VerifiedPages: @unchecked Sendable {
     }
   }
 
+  /// These two take the 64 bits around the page's.
+  func isWordClear(of id: PageID) -> Bool { words[Int(id >> 6)].load(ordering: .relaxed) == 0 }
+
+  func clearWord(of id: PageID) { words[Int(id >> 6)].store(0, ordering: .relaxed) }
+
   func free() {
     if byteCount <= Self.heapBytesMax { Glibc.free(newestWord) } else { munmap(newestWord, byteCount) }
   }

@@ -14,7 +14,7 @@ extension TreeView {
     throws(DatabaseError) -> Int
   {
     let some = Keys(rebasing: keys.prefix(source.windowPages))
-    let count = request(some, withValues: true)
+    let count = request(some, valuePages: source.valuePagesMax)
     if count < some.count { isTooLarge = true }
     guard count > 0 else {
       values[0] = try get(keys[0])
@@ -26,9 +26,14 @@ extension TreeView {
     return count
   }
 
-  /// Requests the keys' leaves, and waits for the branches above them. Returns the number of keys that it has covered,
-  /// which is less than all only if their values are too large.
-  @discardableResult func request(_ keys: Keys, withValues: Bool) -> Int {
+  /// The same as `request(_:valuePages:)`.
+  @discardableResult package func request(_ keys: [UnsafeRawBufferPointer], valueBytes: Int) -> Int {
+    keys.withUnsafeBufferPointer { $0.isEmpty ? 0 : request($0, valuePages: valueBytes >> Int(source.shift)) }
+  }
+
+  /// Requests the keys' leaves, and waits for the branches above them. With `valuePages`, it waits for the leaves too, and
+  /// requests their large values. Returns the number of keys that it has covered before their values exceeded that.
+  @discardableResult func request(_ keys: Keys, valuePages: Int) -> Int {
     var requests = BatchRequests(source)
     defer { requests.finish() }
     let source = source.unmetered
@@ -45,9 +50,9 @@ extension TreeView {
       }
       requests.submit(renews: level == 0)
     }
-    guard withValues else { return keys.count }
+    guard valuePages > 0 else { return keys.count }
     defer { requests.submit(renews: true) }
-    var room = source.valuePagesMax
+    var room = valuePages
     for i in ways.indices {
       guard let way = ways[i] else { continue }
       let run = requests.timing { way.run(source) }

@@ -16,9 +16,11 @@ import Glibc
   /// The root's level, which is the number of branches in `path`.
   private var depth = 0
   private var readAhead = ReadAhead()
+  /// How many of the next leaves and large values need no read-ahead, because `request` has covered them.
+  var requested: (leaves: Int32, values: Int32) = (0, 0)
   private var valueAhead = ValueAhead()
   /// The direction in which the scan has entered this leaf: 1 or -1, and 0 before its first step.
-  private var scanDirection = 0
+  private(set) var scanDirection = 0
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
   /// The last long key.
@@ -293,7 +295,7 @@ import Glibc
     guard next < tree.source.limit else { return }
     position.ahead = LeafAhead(LeafPage(tree.source.address(next)), pageSize: pageSize, steps: count) {
       if !tree.source.isCold { tree.source.observe(next) }
-      return !tree.source.isCold
+      return tree.source.touchesAhead
     }
     position.ahead.step(position.index)
   }
@@ -304,7 +306,7 @@ import Glibc
   @inline(__always) mutating func readValuesAhead() -> Bool {
     // A single value after a seek is not yet a scan.
     guard scanDirection != 0 else { return false }
-    if !tree.source.isCold, tree.source.scratch == nil {
+    if tree.source.touchesAhead, tree.source.scratch == nil {
       valueAhead.willRead(position.index, of: leaf, direction: scanDirection, tree.source)
     }
     guard tree.source.isCold else { return false }
@@ -313,10 +315,15 @@ import Glibc
   }
 
   @inline(never) private mutating func requestLeaves(_ direction: Int) {
+    guard requested.leaves == 0 else {
+      requested.leaves -= 1
+      return readAhead.skipLeaf(direction)
+    }
     readAhead.willEnterLeaf(LeafWalk(tree.source, path: path, depth: depth, direction: direction), tree.source)
   }
 
   @inline(never) private mutating func requestValues() {
+    guard requested.values == 0 else { return requested.values -= 1 }
     let walk = LeafWalk(tree.source, path: path, depth: depth, direction: scanDirection)
     readAhead.willReadValue(position.index, of: leaf, number: leavesScanned, walk, tree.source)
   }

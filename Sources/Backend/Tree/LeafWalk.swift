@@ -16,6 +16,7 @@ struct LeafWalk {
   }
 
   var leafID: PageID { branch(depth - 1).child(path[depth - 1].index) }
+  var leafEntries: Int { Int(truncatingIfNeeded: branch(depth - 1).liveCount(path[depth - 1].index)) }
 
   /// Waits for the leaf.
   var leaf: LeafPage? {

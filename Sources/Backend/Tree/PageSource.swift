@@ -68,6 +68,13 @@ struct PageSource {
   @inline(never) private func verify(
     _ id: PageID, level: Int, _ verified: VerifiedPages, _ fault: (UnsafeRawPointer) -> CorruptionReason?
   ) throws(DatabaseError) {
+    if let residency {
+      return try residency.admit(PageSpan(first: id, count: 1), of: self) { (source) throws(DatabaseError) in
+        if let verified = source.verified, !verified.contains(id) {
+          try source.verify(id, level: level, verified, fault)
+        }
+      }
+    }
     probe(id)
     let page = address(id)
     let header = PageHeader(page)
@@ -157,17 +164,26 @@ struct PageSource {
     let page = address(run.first)
     nt_prefetch(page + (headerSize &+ Int(run.length) &- 1))
     if !isRequested { willRead(run: run.first, pages: pages) }
-    let header = PageHeader(page)
-    try check(header, of: run, in: leaf)
-    let value = UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
-    if let verified, !verified.contains(run.first) {
-      if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
-      guard header.isOverflowIntact, nt_crc32c(0, page + headerSize, value.count) == run.crc else {
-        throw .corrupt(page: run.first, reason: .checksum)
+    if let verified, _slowPath(!verified.contains(run.first)) { try verify(run, pages: pages, of: leaf, verified) }
+    try check(PageHeader(page), of: run, in: leaf)
+    return UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
+  }
+
+  @inline(never) private func verify(
+    _ run: OverflowReference, pages: Int, of leaf: UnsafeRawPointer, _ verified: VerifiedPages
+  ) throws(DatabaseError) {
+    if let residency {
+      return try residency.admit(PageSpan(first: run.first, count: pages), of: self) { (source) throws(DatabaseError) in
+        _ = try source.storedValue(run, of: leaf, isRequested: true)
       }
-      verified.insert(run.first)
     }
-    return value
+    let page = address(run.first)
+    try check(PageHeader(page), of: run, in: leaf)
+    if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
+    guard PageHeader(page).isOverflowIntact, nt_crc32c(0, page + headerSize, Int(run.length)) == run.crc else {
+      throw .corrupt(page: run.first, reason: .checksum)
+    }
+    verified.insert(run.first)
   }
 
   /// The number of a run's pages. Throws unless they lie in the file.

@@ -44,15 +44,21 @@ struct ReadAhead {
   /// The first entry whose value has not been requested, and the entry that was read last.
   private var (front, last): (Place, Place) = ((0, 0), (-1, 0))
 
-  private mutating func follow(_ walk: LeafWalk) {
-    guard direction != walk.direction else { return }
+  private mutating func follow(_ scanDirection: Int) {
+    guard direction != scanDirection else { return }
     self = ReadAhead()
-    direction = walk.direction
+    direction = scanDirection
+  }
+
+  /// The scan enters a leaf that has been requested elsewhere.
+  mutating func skipLeaf(_ direction: Int) {
+    follow(direction)
+    leaves.use(1)
   }
 
   /// Called before the scan enters the leaf at which `walk` begins.
   mutating func willEnterLeaf(_ walk: consuming LeafWalk, _ source: PageSource) {
-    follow(walk)
+    follow(walk.direction)
     let (id, wanted) = (walk.leafID, leaves.wanted(within: source.scanWindows))
     if wanted > 0 {
       var requests = PageRequests(source, mayReadRegions: leaves.allowsRegions)
@@ -77,7 +83,7 @@ struct ReadAhead {
   mutating func willReadValue(
     _ index: Int, of leaf: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
   ) {
-    follow(walk)
+    follow(walk.direction)
     let here = (leaf: number, entry: direction > 0 ? index : leaf.count - 1 - index)
     guard exchange(&last, with: here) != here, let run = source.run(index, of: leaf) else { return }
     if front <= here {

@@ -1,33 +1,126 @@
-// Finds out whether a get would wait for the disk, without touching a page that is not in memory.
+// Lets a thread read without ever waiting for the disk. Instead, a read fails at the first page that is not in memory.
+//
+// Every read already tests a page's bit in `VerifiedPages` before it touches the page. A guarded view has its own bits,
+// for the pages that were recently found in memory. So other readers pay nothing, and a hot page needs no system call.
 
-extension TreeView {
-  /// Whether a get of `key` would find all its pages in memory. Costs a system call for each page on the key's path.
-  /// Returns true for a long key, and for corruption, which the get then reports.
-  package func isInMemory(_ key: UnsafeRawBufferPointer) -> Bool {
-    guard root.page != 0, let bytes = key.baseAddress, key.count > 0, key.count <= source.keyMax else { return true }
-    return (try? isPathInMemory(bytes, key.count)) ?? true
+import CNeedletail
+
+/// Adjacent pages of the file.
+package struct PageSpan: Sendable {
+  let first: PageID
+  package let count: Int
+}
+
+extension DatabaseError {
+  /// Only a guarded view throws it.
+  package static var notInMemory: DatabaseError { .io(operation: "mincore", errno: 0, offset: 0) }
+}
+
+/// One thread uses it.
+package final class ResidencyGuard {
+  private let cache: PageCache
+  private let verified: VerifiedPages
+  private let resident: VerifiedPages
+  /// One page of each word of `resident` that has a bit set.
+  private var words: [PageID] = []
+  /// Never cold, so that the reader requests nothing. Even a request can wait for a busy disk.
+  private let meter: MissMeter
+  /// The last pages that the latest view has lacked.
+  package private(set) var missing: PageSpan?
+  /// Saves the check of a page that has just been loaded, or that a read's fast path has just found missing.
+  private var known: (page: PageID, isResident: Bool)?
+  /// How many more pages the latest view marks as used.
+  private var marks = 0
+  /// Whether a page has been missing since `forget`, and `PageCache.drops` at that time.
+  private var (hasMissed, drops) = (false, 0)
+  /// The pages that were found in memory so far.
+  package private(set) var checks = 0
+
+  /// Nil if the database is not on a disk, or does not verify its reads.
+  package init?(_ view: SnapshotView) {
+    guard let cache = view.meter.state.pointee.cache, let verified = view.verified,
+      let resident = try? VerifiedPages(pages: 0, of: verified.capacity, newest: 0)
+    else { return nil }
+    (self.cache, self.verified, self.resident, meter) = (cache, verified, resident, MissMeter(nil))
+    meter.state.pointee.policy.stopTiming()
+    meter.state.pointee.residency = .passUnretained(self)
   }
 
-  private func isPathInMemory(_ key: UnsafeRawPointer, _ length: Int) throws(DatabaseError) -> Bool {
-    var page = try source.root(root)
-    guard try hasTreePrefix(page, key, length) else { return true }
-    for level in (0..<Int(root.level)).reversed() {
-      let branch = BranchPage(page)
-      guard branch.isWellFormed(pageSize: source.pageSize), branch.prefixLength <= length else { return true }
-      let child = branch.childIndex(key, length, pageSize: source.pageSize)
-      guard source.isInMemory(branch.child(child), count: 1) else { return false }
-      page = try source.child(branch, child, level: level)
+  deinit {
+    resident.free()
+    meter.free()
+  }
+
+  /// The same snapshot, whose reads throw `notInMemory`. It has no hints: they rely on the writer to clear the bit of a
+  /// page that becomes part of a value.
+  package func guarded(_ view: SnapshotView) -> SnapshotView {
+    if cache.drops != drops { forget() }
+    (missing, marks) = (nil, 4)
+    return SnapshotView(
+      snapshot: view.snapshot, base: view.base, shift: view.shift, pageSize: view.pageSize, verified: resident,
+      hints: nil, meter: meter)
+  }
+
+  /// Call it before a read that has failed is repeated.
+  package func noteLoad(of pages: PageSpan?) { known = pages.map { ($0.first, true) } }
+
+  /// Has all pages checked again. Until then, a read waits for a page that was evicted after its check.
+  package func forget() {
+    (known, hasMissed, drops) = (nil, false, cache.drops)
+    for id in words { resident.clearWord(of: id) }
+    words.removeAll(keepingCapacity: true)
+  }
+
+  /// Runs `read`, which verifies the pages, on an unguarded source if they are in memory.
+  func admit(_ run: PageSpan, of source: PageSource, _ read: (PageSource) throws(DatabaseError) -> Void)
+    throws(DatabaseError)
+  {
+    let (start, bytes, isKnown) = (source.address(run.first), run.count << Int(source.shift), known?.page == run.first)
+    guard isKnown ? known?.isResident == true : cachedBytes(start, bytes) == bytes else {
+      (missing, known, hasMissed) = (run, (run.first, false), true)
+      throw .notInMemory
     }
-    let leaf = LeafPage(page)
-    guard leaf.isWellFormed(pageSize: source.pageSize), leaf.prefixLength <= length else { return true }
-    let (index, found) = leaf.search(key, length, pageSize: source.pageSize)
-    guard found, let run = source.run(index, of: leaf) else { return true }
-    return source.isInMemory(run.first, count: run.pages)
+    try read(
+      PageSource(
+        base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
+        scratch: nil))
+    if !isKnown { remember(run.first, of: source) }
+  }
+
+  /// Marking keeps branches and hot keys cached: see `MissMeter.noteUse`. While reads miss, other pages may soon be evicted.
+  private func remember(_ id: PageID, of source: PageSource) {
+    (checks, marks) = (checks + 1, marks - 1)
+    if marks >= 0 { cache.markAsUsed(source.address(id) - source.base) }
+    guard marks >= 0 || !hasMissed, (try? resident.cover(pages: UInt64(source.limit))) != nil else { return }
+    if resident.isWordClear(of: id) { words.append(id) }
+    resident.insert(id)
   }
 }
 
 extension PageSource {
-  fileprivate func isInMemory(_ first: PageID, count: Int) -> Bool {
-    first >= limit || cachedBytes(address(first), count << Int(shift)) == count << Int(shift)
+  var residency: ResidencyGuard? { meter?.state.pointee.residency?.takeUnretainedValue() }
+
+  /// Whether a scan may touch pages before it needs them.
+  @inline(__always) var touchesAhead: Bool { !isCold && _fastPath(meter?.state.pointee.residency == nil) }
+}
+
+extension SnapshotView {
+  /// Makes the reader cold, for a read that is known to need the disk.
+  package func expectMisses() {
+    if meter.state.pointee.cache != nil { meter.state.pointee.policy.note(misses: MissPolicy.coldReadsMax, in: 0) }
+  }
+
+  /// Reads pages that a guarded view has lacked. They may have been freed since, and the file may have shrunk.
+  package func load(_ spans: [PageSpan]) {
+    var requests = PageRequests(source, mayReadRegions: false)
+    let spans = spans.filter { Int($0.first) + $0.count <= source.limit }
+    for span in spans { requests.add(span.first, count: span.count) }
+    requests.finish()
+    let start = nt_rough_nanoseconds()
+    for span in spans {
+      meter.state.pointee.cache?.awaitPages(
+        base, offset: Int(span.first) << Int(shift), count: span.count << Int(shift))
+    }
+    if spans.count == 1 { meter.state.pointee.policy.noteLatency(nt_rough_nanoseconds() &- start) }
   }
 }

@@ -35,8 +35,8 @@ package struct TreeView {
   /// Live entries. O(1).
   package var count: UInt64 { root.live }
 
-  /// Whether reads may have to wait for the disk.
-  package var isLargerThanMemory: Bool { source.isLargerThanMemory }
+  /// Whether the reader's recent reads have missed the page cache.
+  package var isCold: Bool { @inline(__always) get { source.isCold } }
 
   /// The value of `key`, or nil. O(log n), without locking or allocating.
   ///

@@ -29,12 +29,15 @@ extension WriteBatch {
   /// The number of interleaved lookups: enough to keep the memory busy.
   private static var prefetchMax: Int { 16 }
 
+  /// Whether the writer's recent reads have missed the page cache.
+  package var isCold: Bool { source.isCold }
+
   /// Starts loading the pages that edits of `keys` will need. Useful for about 16 keys just before their edits, if the
   /// tree is larger than the CPU caches.
   package func prefetch(_ tree: TreeID, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>) {
     guard isOpen, Int(tree.raw) < catalog.roots.count, catalog.roots[Int(tree.raw)].level > 0 else { return }
     let root = catalog.roots[Int(tree.raw)]
-    if source.isCold { TreeView(source: source, root: root).request(keys, withValues: false) }
+    if source.isCold { TreeView(source: source, root: root).request(keys, valuePages: 0) }
     expected.removeAll()
     withUnsafeTemporaryAllocation(of: PageID.self, capacity: Self.prefetchMax) { pages in
       for first in stride(from: 0, to: keys.count, by: Self.prefetchMax) {
@@ -44,6 +47,24 @@ extension WriteBatch {
         for id in pages[..<some.count] where id != 0 && id < limit && id != expected.pages.last {
           expected.pages.append(id)
         }
+      }
+    }
+  }
+
+  /// Requests the leaves with which these edits will probably merge or share entries. Waits for the keys' own leaves.
+  package func requestNeighbours(_ tree: TreeID, of edits: [(key: UnsafeRawBufferPointer, isDeletion: Bool)]) {
+    guard let view = try? view(tree), view.root.page != 0, view.root.level < depthLimit else { return }
+    var requests = PageRequests(source, mayReadRegions: false)
+    defer { requests.finish() }
+    for (key, isDeletion) in edits where key.count <= source.keyMax {
+      guard let leaf = view.walk(from: key, 1)?.leaf, leaf.count > 0 else { continue }
+      let weight = leaf.weight(pageSize: geometry.pageSize) / leaf.count * (leaf.count + (isDeletion ? -1 : 1))
+      guard isDeletion ? 3 * weight < geometry.capacity : weight > geometry.capacity,
+        (try? view.contains(key)) == isDeletion
+      else { continue }
+      for direction in [-1, 1] {
+        guard var walk = view.walk(from: key, direction), walk.skip(1, &requests) else { continue }
+        if isDeletion || 8 * walk.leafEntries <= 7 * leaf.count { requests.add(walk.leafID) }
       }
     }
   }

@@ -1,4 +1,4 @@
-// The life of a call on every frontend: `start` when it arrives, `admit` after any wait for ReadIndex or the disk, and
+// The life of a call on every frontend: `start` when it arrives, `admit` before each attempt to serve it, and
 // exactly one `finish`, whether or not it was admitted.
 import NeedletailTransport
 

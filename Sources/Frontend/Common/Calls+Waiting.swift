@@ -70,7 +70,8 @@ extension Calls {
 
   /// Requeues frames that could not be served yet.
   mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, since_ns: UInt64) {
-    waiting.postpone(connection.name, frames, token: token(of: connection), since_ns: since_ns)
+    waiting.postpone(
+      connection.name, frames, token: token(of: connection), since_ns: since_ns, diskWaits: disk.earlierWaits)
     connection.pointee.deferResponse()
   }
 

@@ -19,6 +19,8 @@ enum CallOutcome: Equatable {
   case deferred
   /// The range response cannot be built in one piece. The frontend sends it in chunks.
   case chunked(RangeKind)
+  /// The read lacks a page. The frontend passes it to `waitForDisk`, and serves it again later.
+  case notInMemory
 }
 
 struct Calls {
@@ -38,7 +40,7 @@ struct Calls {
   /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
   var ticket: UInt64 = 0
   var pacing = ReadPacing()
-  var disk = DiskWaits()
+  var disk: DiskWaits
   var ranges = LargeRanges()
   let references = OutputReferences()
   /// The consensus thread is woken once, at the end of the batch.
@@ -61,6 +63,7 @@ struct Calls {
     do { reader = try context.server.makeReader() } catch {
       throw ReactorError(call: "open a reader of the database: \(error)", code: EAGAIN)
     }
+    disk = DiskWaits(context, reactor: reactor, metrics: metrics)
     chain = InterceptorChain(
       metrics: MetricsInterceptor(metrics),
       slowRequests: SlowRequestInterceptor(
@@ -102,7 +105,7 @@ struct Calls {
   mutating func endBatch() {
     unpin()
     ticket = 0
-    disk.endBatch()
+    if _slowPath(!disk.isEmpty) { disk.startReads() }
     if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns), server.status.reads.want(due) {
       mustWake = true
     }
@@ -156,22 +159,34 @@ struct Calls {
   @inline(__always)
   var isMemoryShort: Bool { memory.isExhausted }
 
-  /// Dispatches a unary call. After an error or `chunked`, the caller must truncate the output. `cuts` gives the frame
+  /// Dispatches a unary call. Unless it has responded, the caller must truncate the output. `cuts` gives the frame
   /// boundaries, for a frontend that has a range response written in place.
   @inline(__always)
   mutating func respond(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, cuts: UnsafeMutablePointer<FrameCuts>? = nil,
     _ connection: ConnectionPointer, _ reply: ReplyAddress
   ) throws(StatusError) -> CallOutcome {
-    guard _fastPath(rpc == .range) else { return try dispatchOther(rpc, body, connection, reply) }
-    let view = view()
+    do {
+      guard _fastPath(rpc == .range) else { return try dispatchOther(rpc, body, connection, reply) }
+      return try respondToRange(body, cuts: cuts, connection, reply)
+    } catch {
+      return try outcome(of: error, rpc, body, connection, reply)
+    }
+  }
+
+  @inline(__always)
+  private mutating func respondToRange(
+    _ body: UnsafeRawBufferPointer, cuts: UnsafeMutablePointer<FrameCuts>?, _ connection: ConnectionPointer,
+    _ reply: ReplyAddress
+  ) throws(StatusError) -> CallOutcome {
+    let view = readView()
     if _slowPath(isAuthEnabled) { try authorizeRange(body, connection, stream: reply.stream) }
     let (before, atOnce) = (connection.pointee.output.count, atOnce)
     switch try server.range(view, body, cuts: cuts, atOnce: atOnce, into: &connection.pointee.output) {
     // Even a single key-value pair can exceed the limit.
     case .appended: return connection.pointee.output.count &- before <= atOnce ? .responded : .chunked(.large)
-    case .tooLarge: return .chunked(.large)
-    case .tooLong: return .chunked(.scan)
+    case .tooLarge: return chunked(.large)
+    case .tooLong: return chunked(.scan)
     }
   }
 
@@ -201,7 +216,7 @@ struct Calls {
     case .txn:
       let (limit, totals) = (atOnce, chain.metrics.operations)
       let hasResponded = try server.txn(
-        body, pin: { view() }, reply: reply, by: caller, atOnce: limit, count: { totals.add($0) },
+        body, pin: { readView() }, reply: reply, by: caller, atOnce: limit, count: { totals.add($0) },
         into: &connection.pointee.output)
       if hasResponded { return .responded }
     case .alarm:
@@ -215,7 +230,7 @@ struct Calls {
       if let healthProblem = healthProblem() { throw StatusError(.unavailable, healthProblem) }
       return .responded
     case .leader:
-      let hasResponded = try server.leader(body, view(), reply: reply, by: caller, into: &connection.pointee.output)
+      let hasResponded = try server.leader(body, readView(), reply: reply, by: caller, into: &connection.pointee.output)
       if hasResponded { return .responded }
     case .memberList:
       try server.listMembers(body, into: &connection.pointee.output)

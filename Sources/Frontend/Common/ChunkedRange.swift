@@ -1,6 +1,7 @@
 // A range whose response is produced in chunks as the client reads it. A connection thus buffers at most a chunk or
 // two, and no response blocks the loop for long. The frontends add only their framing.
 import NeedletailMVCC
+import NeedletailMember
 import NeedletailTransport
 
 /// Once it is open, it holds a reader until it is deallocated. Only the reactor's thread accesses it.
@@ -33,6 +34,9 @@ final class ChunkedRange {
   private(set) var size: Int?
   /// The range has a slot, but does not begin until its connection's earlier ranges end or the memory budget recovers.
   var isPostponed = false
+  /// A `RangeStep` that runs, or whose results have not been taken.
+  var diskRead: DiskRead?
+  var hasWaitedForDisk = false
   private(set) var progress = ReadProgress()
   /// Set by `prepareChunk`.
   private(set) var nextChunkBytes = ChunkedRange.chunkBytes
@@ -75,9 +79,34 @@ final class ChunkedRange {
       connection.pointee.pauseUntilSent()
       return false
     }
+    guard isReady(&calls) else { return false }
     if isFull { calls.ranges.countFullChunk(now_ns: calls.now_ns) }
-    nextChunkBytes = isFull ? Self.chunkBytes : Self.smallChunkBytes
+    nextChunkBytes = diskRead?.step?.bytesMax ?? (isFull ? Self.chunkBytes : Self.smallChunkBytes)
     return true
+  }
+
+  /// False while a disk thread takes the next step. The router calls the frontend again afterwards.
+  func isReady(_ calls: inout Calls) -> Bool {
+    if let step = diskRead?.step { return step.isDone }
+    guard let stream, calls.disk.policy.movesChunks || hasWaitedForDisk || stream.isCold else { return true }
+    if client.isMultiplexed, !needsMeasuring {
+      // A postponed range may be waiting for this one.
+      let chunks = calls.ranges.queue.running.count {
+        $0.client == client && !$0.isPostponed && $0.diskRead?.step?.buildsChunk == true
+      }
+      guard chunks < DiskLimits.chunksPerConnection else { return false }
+    }
+    let step = RangeStep(
+      stream, measuring: needsMeasuring ? calls.server.store.reads.sliceRecords : nil,
+      bytesMax: calls.memory.isHalfUsed ? Self.smallChunkBytes : Self.chunkBytes)
+    let read = DiskRead(.step(step), WaitingCall(connection.name, stream: id), id: id)
+    // A response that has begun can fail only by closing its connection, so it outlives its deadline.
+    read.expire(
+      at_ns: calls.now_ns + calls.rangePatience_ns, deadline_ns: size == nil && bytesSent == 0 ? call.deadline_ns : .max
+    )
+    (step.range, diskRead, connection.pointee.awaitsChunk) = (self, read, true)
+    calls.disk.enqueue(read, now_ns: calls.now_ns)
+    return false
   }
 
   var needsMeasuring: Bool { form == .measured && size == nil }
@@ -85,9 +114,12 @@ final class ChunkedRange {
   /// Measures the response for one slice. Returns its size, or nil if more slices are needed.
   func measure(_ calls: inout Calls) throws(StatusError) -> Int? {
     assert(needsMeasuring)
-    guard let stream else { return nil }
+    guard let stream, isReady(&calls) else { return nil }
+    let step = diskRead.take()?.step
+    if let failure = step?.failure { throw failure }
     do throws(MVCCError) {
-      guard try stream.measure(entriesMax: calls.server.store.reads.sliceRecords) else { return nil }
+      if step?.isMeasured == false { return nil }
+      if step == nil, try !stream.measure(entriesMax: calls.server.store.reads.sliceRecords) { return nil }
       guard stream.size <= Int(UInt32.max) else { throw .responseTooLarge(limit: Int(UInt32.max)) }
     } catch {
       throw StatusError(error)
@@ -111,6 +143,11 @@ final class ChunkedRange {
   func write(into out: inout OutBuffer, cuts: UnsafeMutablePointer<FrameCuts>? = nil) throws(StatusError) -> Bool {
     assert(!needsMeasuring)
     guard let stream else { return false }
+    if let step = diskRead.take()?.step {
+      // Another range of the connection may now build a chunk.
+      if client.isMultiplexed { connection.pointee.scheduleWork() }
+      return try step.write(into: &out, cuts: cuts)
+    }
     do { return try stream.write(into: &out, bytesMax: nextChunkBytes, cuts: cuts) } catch { throw StatusError(error) }
   }
 
@@ -133,7 +170,7 @@ final class ChunkedRange {
 
   /// Frees the range's slot or its place in the queue, and records the call as handled.
   func finished(_ calls: inout Calls, _ code: StatusCode, responseBytes: Int) {
-    calls.ranges.remove(self)
+    calls.remove(self)
     calls.finish(call, code, responseBytes: responseBytes, connection)
   }
 }

@@ -64,7 +64,7 @@ struct GetGroup<Request> {
   /// disk, or one needs its own error.
   @inline(__always)
   mutating func find(_ calls: inout Calls) -> Bool {
-    guard count > 1, !calls.isMemoryShort, !calls.disk.isOn else { return false }
+    guard count > 1, !calls.isMemoryShort, !calls.disk.policy.checksGets else { return false }
     // Pin in a separate statement. With `calls.view()` as an argument below, Swift would retain `calls.server`.
     let view = calls.view()
     revision = view.word(StoreWord.revision)
@@ -75,13 +75,13 @@ struct GetGroup<Request> {
 
 extension Calls {
   /// With authentication enabled, even a serializable get may have to wait: see `mustWait`.
-  var readyGets: ReadyGets { disk.isOn ? .none : !readsWait ? .all : keepsTokens ? .none : .serializable }
+  var readyGets: ReadyGets { disk.policy.checksGets ? .none : !readsWait ? .all : keepsTokens ? .none : .serializable }
 
   /// Looks up a get that is in no group. Nil if it is to be served like any other range.
   @inline(__always)
   mutating func find(_ body: UnsafeRawBufferPointer) -> FoundGet? {
     guard let get = PlainGet(body), !isMemoryShort else { return nil }
-    let view = view()
+    let view = _slowPath(disk.policy.checksGets) ? readView() : view()
     var record: UnsafeRawBufferPointer?
     guard server.find(view, get.key, into: &record) else { return nil }
     return FoundGet(key: get.key, record: record, revision: view.word(StoreWord.revision))

@@ -32,8 +32,6 @@ struct LargeRanges {
   }
 
   func waiting(on connection: ConnectionPointer) -> [ChunkedRange] { queue.waiting(of: RangeClient(connection)) }
-
-  mutating func remove(_ range: ChunkedRange) { queue.remove(range, of: range.client) }
 }
 
 extension RangeClient {
@@ -45,11 +43,12 @@ extension RangeClient {
 
 extension Calls {
   /// Opens the chunked response of an admitted call, or queues it. `id` identifies the call on its connection. The
-  /// frontend must remove the result from `ranges` before the connection is freed.
+  /// frontend must pass the result to `remove` before the connection is freed.
   mutating func beginRange(
     _ call: Call, _ kind: RangeKind, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
   ) throws(StatusError) -> ChunkedRange {
     let range = ChunkedRange(call, form, connection, id: id)
+    range.hasWaitedForDisk = disk.earlierWaits > 0
     if ranges.queue.hasSlot(for: range.client, kind) {
       try open(range, call.body)
       ranges.queue.run(range, of: range.client, kind)
@@ -60,6 +59,11 @@ extension Calls {
     }
     if range.isWaiting || memory.isHalfUsed { connection.pointee.trimOutput() }
     return range
+  }
+
+  mutating func remove(_ range: ChunkedRange) {
+    ranges.queue.remove(range, of: range.client)
+    if let read = range.diskRead.take(), read.step?.isDone == false { disk.fail(read, .cancelled) }
   }
 
   /// Opens a range whose turn has come. The member's state and the caller's permissions may have changed meanwhile. The
@@ -87,7 +91,7 @@ extension Calls {
   mutating func respondInOneMessage(
     _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) -> CallOutcome {
-    let view = view()
+    let view = readView()
     if isAuthEnabled { _ = try authorize(.rangeStream, body, connection, stream: stream) }
     try server.checkKeyOrder(body)
     let limit = min(atOnce, ranges.queue.hasSlot(for: RangeClient(connection)) ? ChunkedRange.chunkBytes : 4 << 20)

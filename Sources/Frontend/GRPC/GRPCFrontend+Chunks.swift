@@ -88,7 +88,11 @@ extension GRPCFrontend {
     guard !stream.pointee.flags.contains(.begun) else { return false }
     // A range whose stream has just closed is still among the running ones.
     func isOpenHere(_ other: ChunkedRange) -> Bool { other.client == range.client && session.stream(other.id) != nil }
-    range.isPostponed = session.exhaustsBudget && calls.ranges.queue.running.first(where: isOpenHere) !== range
+    let wasPostponed = range.isPostponed
+    // Its chunk no longer keeps the earlier ranges from building theirs.
+    defer { if range.isPostponed, !wasPostponed, range.diskRead != nil { session.connection.pointee.scheduleWork() } }
+    range.isPostponed =
+      session.exhaustsBudget && calls.ranges.queue.running.contains { $0.id < range.id && isOpenHere($0) }
     return range.isPostponed
   }
 
@@ -103,6 +107,7 @@ extension GRPCFrontend {
         guard let size = try range.measure(&calls) else { return false }
         guard session.begin(stream) else { return true }
         guard session.hold(stream, begins: true, { $0.appendMessagePrefix(size) }) else { throw .outOfMemory }
+        guard range.isReady(&calls) else { return true }
       }
       guard session.begin(stream) else { return true }
       let (size, isLast) = try writeChunk(session, stream, range)

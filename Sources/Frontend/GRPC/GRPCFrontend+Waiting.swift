@@ -24,25 +24,18 @@ extension GRPCFrontend {
   @inline(never)
   func finishPending(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route) else { return }
+    calls.disk.cancel(session.connection, id: stream.pointee.id)
     let sent = stream.pointee.flags.contains(.ending) ? StatusCode(rawValue: stream.pointee.code) : nil
     calls.finish(takeCall(stream, rpc), sent ?? .cancelled, session.connection)
   }
 
+  /// Queues the call for ReadIndex if it needs that, and returns whether it did.
   @inline(never)
-  func waits(
+  func needsReadIndex(
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
     _ body: UnsafeRawBufferPointer
   ) throws(StatusError) -> Bool {
     guard !stream.pointee.flags.contains(.hasWaited) else { return false }
-    if calls.readsWait, try needsReadIndex(&calls, session, stream, rpc, body) { return true }
-    return calls.disk.isOn && rpc == .range && calls.waitsForDisk(body, session.connection, stream: stream.pointee.id)
-  }
-
-  /// Queues the call for ReadIndex if it needs that, and returns whether it did.
-  private func needsReadIndex(
-    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
-    _ body: UnsafeRawBufferPointer
-  ) throws(StatusError) -> Bool {
     let requiresLeader = stream.pointee.flags.contains(.requiresLeader)
     if requiresLeader, calls.server.isLeaderless { throw StatusError.noLeader }
     let id = stream.pointee.id
@@ -54,7 +47,7 @@ extension GRPCFrontend {
 
   /// The router calls `settle` after it has resumed the session's calls.
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
     _ failure: StatusError?
   ) {
     guard let session = session(connection), let stream = session.stream(call.stream) else { return }

@@ -160,11 +160,11 @@ struct GRPCFrontend: Frontend {
       let body = try unpacked(stream, packed, isCompressed)
       start(&calls, stream, rpc)
       stream.pointee.flags.insert(.served)
-      if _slowPath(calls.readsWait || calls.disk.isOn), try waits(&calls, session, stream, rpc, body) { return }
+      if _slowPath(calls.readsWait), try needsReadIndex(&calls, session, stream, rpc, body) { return }
       var call = takeCall(stream, rpc, requestBytes: body.count)
       call.body = body
       respond(&calls, session, stream, call, found)
-      session.discardInput(stream)
+      if _fastPath(stream.pointee.pendingSince_ns == 0) { session.discardInput(stream) }
     } catch {
       session.end(stream, error.code.rawValue, error.message)
     }
@@ -207,7 +207,7 @@ struct GRPCFrontend: Frontend {
     if entry.chunks != nil { session.producing -= 1 }
     // The slot is kept until now, because it also bounds the last chunk, which may wait for a window.
     if case .range(let range) = entry.chunks {
-      calls.ranges.remove(range)
+      calls.remove(range)
       // The connection's next range may wait for this one.
       if session.producing > 0 { session.connection.pointee.scheduleWork() }
     }
@@ -253,6 +253,10 @@ struct GRPCFrontend: Frontend {
       case .deferred:
         session.dropMessage(start)
         if _slowPath(call.rpc.isPatient) { GRPCStream(parked: reply, call).own(stream) }
+      case .notInMemory:
+        try calls.waitForDisk(call, connection, id: reply.stream)
+        session.dropMessage(start)
+        stream.pointee.pendingSince_ns = call.startedAt_ns
       case .chunked(let kind):
         session.dropMessage(start)
         at = nil

@@ -82,6 +82,8 @@ extension HTTPFrontend {
     _ message: UnsafeRawBufferPointer, _ exchange: HTTPExchange, isLast: Bool, to text: inout OutBuffer
   ) throws(ProtoError) {
     let shape = exchange.route.response
+    // An only chunk may have no pairs, and etcd omits an empty list.
+    if isLast, !exchange.hasBegun { return try ProtoToJSON.convert(message, shape, into: &text) }
     guard let pairs = shape.fields.first(where: { $0.isRepeated }) else { return }
     if !exchange.hasBegun { text.append("{\"\(pairs.name)\":[") }
     try ProtoToJSON.appendElements(message, of: pairs, &exchange.isFirstPair, into: &text)

@@ -54,6 +54,7 @@ extension HTTPFrontend {
     case .body: break
     case .queued: leaveQueue(connection, exchange)
     case .waiting:
+      calls.disk.cancel(connection, id: exchange.number)
       let call = calls.address(of: connection, stream: exchange.number)
       if exchange.rpc.isPatient { calls.server.cancel(call) } else { calls.server.stopReading(for: call) }
     }

@@ -101,7 +101,7 @@ extension HTTPFrontend {
     if _slowPath(calls.readsWait), calls.mustWait(exchange.rpc, message.bytes, connection, stream: exchange.number) {
       return wait(&calls, connection, exchange)
     }
-    exchange.text.free()
+    defer { if !exchange.isPending { exchange.text.free() } }
     var call = exchange.takeCall(requestBytes: message.count)
     call.body = message.bytes
     let mark = connection.pointee.output.count
@@ -116,6 +116,10 @@ extension HTTPFrontend {
         end(&calls, connection, exchange, reply.bytes)
         calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
+      case .notInMemory:
+        connection.pointee.output.truncate(to: mark)
+        try calls.waitForDisk(call, connection, id: exchange.number)
+        exchange.isPending = true
       case .chunked(let kind):
         connection.pointee.output.truncate(to: mark)
         try beginRange(&calls, connection, exchange, call, kind)
@@ -152,7 +156,7 @@ extension HTTPFrontend {
   }
 
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
     _ failure: StatusError?
   ) {
     let number = call.stream

@@ -80,7 +80,7 @@ struct HTTPTunnels {
       if !inner.pointee.isFinishing || inner.pointee.isProducing {
         let consumed = http.receive(&calls, inner, tunnel.request.bytes)
         tunnel.request.removeFirst(consumed)
-        if consumed > 0 || inner.pointee.isProducing { table.touch(inner) }
+        if consumed > 0 || (inner.pointee.isProducing && !inner.pointee.awaitsChunk) { table.touch(inner) }
       }
     }
     guard !inner.pointee.isBroken else { return false }

@@ -27,7 +27,9 @@ package struct Call {
     deadline_ns == 0 ? 0 : max(1, UInt32(clamping: (max(deadline_ns, start_ns) &- start_ns) / 1_000_000))
   }
 
-  func hasExpired(now_ns: UInt64) -> Bool { timeout_ms != 0 && now_ns >= startedAt_ns + UInt64(timeout_ms) * 1_000_000 }
+  var deadline_ns: UInt64 { timeout_ms == 0 ? .max : startedAt_ns + UInt64(timeout_ms) * 1_000_000 }
+
+  func hasExpired(now_ns: UInt64) -> Bool { now_ns >= deadline_ns }
 
   /// The status under which the call is counted. A client cancels a call at its deadline, and its timer started before
   /// the server's. A cancellation shortly before the deadline is therefore a timeout too.

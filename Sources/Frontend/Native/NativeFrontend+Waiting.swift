@@ -65,11 +65,10 @@ extension NativeFrontend {
 
   /// Serves frames whose wait has ended, or fails them.
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, of batch: WaitingBatch,
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
     _ failure: StatusError?
   ) {
     guard call.stream != Self.credentialWait else { return connection.pointee.release() }
-    let frames = batch.frames(of: call)
     if let failure { return fail(&calls, frames, since_ns: call.since_ns, failure, connection) }
     resumedSince_ns = call.since_ns
     defer { resumedSince_ns = 0 }

@@ -109,12 +109,6 @@ struct NativeFrontend: Frontend {
           let count = calls.isMemoryShort ? 1 : 1 + skipGets(like: frame, &parser)
           let frames = UnsafeRawBufferPointer(rebasing: bytes[start..<parser.consumed])
           wait(&calls, connection, frames, count: count, frame.header)
-        } else if _slowPath(calls.disk.isOn), frame.header.rawMethod == Method.range.rawValue,
-          calls.waitsForDisk(
-            frame.body, connection, frame: .init(rebasing: bytes[start..<parser.consumed]), since_ns: arrival_ns(&calls)
-          )
-        {
-          if resumedSince_ns == 0 { calls.start(.range) }
         } else if parser.hasMore, gets.gather(frame, at: start, &parser, calls.readyGets) {
           serveGets(&calls, connection, &parser)
         } else {
@@ -161,6 +155,7 @@ struct NativeFrontend: Frontend {
         let size = connection.pointee.output.count &- mark
         calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
+      case .notInMemory: try calls.waitForDisk(call, connection, id: frame.header.stream, header: frame.header)
       case .chunked(let kind): try beginChunks(&calls, call, kind, connection, stream: frame.header.stream)
       }
     } catch {
@@ -204,6 +199,7 @@ struct NativeFrontend: Frontend {
       if let range = calls.ranges.waiting(on: connection).first(where: { $0.id == header.stream }) {
         return abort(&calls, range, .cancelled)
       }
+      if calls.disk.cancel(connection, id: header.stream) { return }
       if !cancelStream(&calls, connection, header.stream) { calls.server.cancel(address(&calls, connection, header)) }
       return
     }

@@ -48,8 +48,6 @@ package final class NodeStatus: Sendable {
   package let defragmentations = LatencyHistogram(.defragmentation)
   /// The duration of completed snapshot downloads by clients. The snapshot thread records.
   package let snapshots = LatencyHistogram(.snapshotDownload)
-  /// Gets that left their reactor to wait for the disk.
-  package let diskWaits = Atomic<UInt64>(0)
   /// The results of /health.
   package let healthSuccesses = Atomic<UInt64>(0)
   package let healthFailures = Atomic<UInt64>(0)

@@ -14,6 +14,8 @@ package struct WaitingCall {
   package let stream: UInt32
   /// The client requires a leader: without one, the call fails instead of waiting.
   let requiresLeader: Bool
+  /// How often a postponed call has waited for the disk.
+  package var diskWaits: UInt8 = 0
   /// The deadline, after which the call times out.
   var until_ns: UInt64
   /// The range of the frames in the batch's bytes.
@@ -163,7 +165,7 @@ package struct WaitingCalls {
 
   /// Queues granted frames that cannot be served yet.
   package mutating func postpone(
-    _ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64
+    _ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64, diskWaits: Int = 0
   ) {
     var batch = WaitingBatch()
     batch.bytes.append(frames)
@@ -172,6 +174,7 @@ package struct WaitingCalls {
         slot: connection.slot, generation: connection.generation, stream: 0, requiresLeader: false,
         until_ns: .max, start: 0, end: frames.count, since_ns: since_ns, token: token)
     ]
+    batch.calls[0].diskWaits = UInt8(clamping: diskWaits)
     postponed.append(batch)
     count += 1
     byteCount += frames.count
@@ -274,6 +277,13 @@ package struct WaitingCalls {
 }
 
 extension WaitingCall {
+  /// A call that waits elsewhere.
+  package init(_ connection: WaitingCalls.Connection, stream: UInt32, since_ns: UInt64 = 0, token: [UInt8]? = nil) {
+    self.init(
+      slot: connection.slot, generation: connection.generation, stream: stream, requiresLeader: false, until_ns: .max,
+      start: 0, end: 0, since_ns: since_ns, token: token)
+  }
+
   /// A copy of the call whose frames start at offset 0.
   fileprivate var moved: WaitingCall {
     WaitingCall(

@@ -185,9 +185,15 @@ extension Metric {
     Metric("needletail_major_page_faults_total", .counter, "Page faults that waited for the disk.") { _ in
       ProcessMetrics.majorFaults
     },
-    Metric("needletail_disk_waits_total", .counter, "Gets that waited for the disk off their reactor.") {
-      $0.node.diskWaits.now
+    Metric("needletail_disk_waits_total", .counter, "Reads that waited for the disk off their reactor.") {
+      $0.threads.reduce(UInt64(0)) { $0 + $1.diskReads }
     },
+    Metric("needletail_disk_waiting_reads", .gauge, "Reads that are queued for a disk thread, or running on one.") {
+      $0.threads.reduce(UInt64(0)) { $0 + $1.waitingForDisk }
+    },
+    Metric(
+      "needletail_disk_wait_duration_seconds", .histogram, "Duration of each wait of a read for the disk.",
+      value: { .latencies($0.threads.reduce(into: LatencySum()) { $0.add($1.diskWaits) }) }),
     Metric("needletail_scrub_pages_total", .counter, "Pages verified by the scrub.") { $0.node.scrub.pages.now },
     Metric("needletail_scrub_bytes_total", .counter, "Bytes read by the scrub.") { $0.node.scrub.bytes.now },
     Metric("needletail_scrub_passes_total", .counter, "Completed scrub passes.") {

@@ -6,13 +6,14 @@ import NeedletailMessages
 
 extension KVServer {
   /// The most nodes of a directory that are listed on the calling thread.
-  private static let inlineNodesMax = 1_000
+  static let inlineNodesMax = 1_000
 
   package var memberOptions: MemberOptions { member }
 
-  /// Appends the response and returns true, or returns false and responds through the reply sink.
+  /// Appends the response and returns true, or returns false and responds through the reply sink. Throws
+  /// `notInMemory` only if the caller `mayWait`.
   package func getV2(
-    _ view: SnapshotView, _ query: V2Query, reply: ReplyAddress, into out: inout OutBuffer
+    _ view: SnapshotView, _ query: V2Query, reply: ReplyAddress, mayWait: Bool = false, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
     let mark = out.count
     do throws(MVCCError) {
@@ -22,6 +23,7 @@ extension KVServer {
       out.truncate(to: mark)
       switch error {
       case .scanLimitExceeded, .responseTooLarge: break
+      case .storage(.notInMemory) where !mayWait: break
       default: throw StatusError(error)
       }
     }

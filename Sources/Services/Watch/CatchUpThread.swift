@@ -117,6 +117,7 @@ final class CatchUpThread: WorkerService {
     }
     defer { withExtendedLifetime(snapshot) {} }
     let view = snapshot.view
+    if store.database.expectsMisses { view.expectMisses() }
     do {
       var window = EventWindow()
       (window.changesMax, window.bytesMax) = (options.changesPerRead, options.responseBytes)

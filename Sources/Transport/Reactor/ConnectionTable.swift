@@ -345,7 +345,10 @@ package struct ConnectionTable {
     // Deferred responses may be waiting for a streamed one, so they must not block it.
     let hasFewDeferred =
       flags.contains(.producing) || connection.pointee.deferredResponses <= limits.deferredResponses / 2
-    guard isEnding || (!flags.contains(.held) && connection.pointee.backlog <= backlogMax && hasFewDeferred) else {
+    guard
+      isEnding
+        || (flags.isDisjoint(with: [.held, .awaitsChunk]) && connection.pointee.backlog <= backlogMax && hasFewDeferred)
+    else {
       return
     }
     connection.pointee.flags.remove([.paused, .drainsFully])

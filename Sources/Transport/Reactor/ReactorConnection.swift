@@ -66,6 +66,8 @@ package struct ConnectionFlags: OptionSet, Sendable {
   static var drainsFully: Self { Self(rawValue: 1 << 27) }
   /// The stream that carries this inner connection has input for it.
   static var readable: Self { Self(rawValue: 1 << 28) }
+  /// The next chunk of the streamed response is being built elsewhere.
+  static var awaitsChunk: Self { Self(rawValue: 1 << 29) }
 }
 
 @usableFromInline
@@ -200,9 +202,15 @@ package struct ReactorConnection {
     deferredResponses &+= 1
   }
 
+  /// While it is set, drained output causes no call of `receive`. It applies only to a streamed response.
+  package var awaitsChunk: Bool {
+    get { flags.contains(.awaitsChunk) }
+    set { if newValue, isProducing { flags.insert(.awaitsChunk) } else { flags.remove(.awaitsChunk) } }
+  }
+
   package mutating func endStreaming() {
     guard isProducing else { return invalidTransition("to the end of no streaming answer") }
-    flags.remove(.producing)
+    flags.remove([.producing, .awaitsChunk])
     if !flags.contains(.held) { backlogLimit = backlogLimitOfConnection }
     deferredResponses &-= 1
   }

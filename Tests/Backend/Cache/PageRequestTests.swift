@@ -76,6 +76,9 @@ struct PageRequestTests {
       for direction in [1, -1] {
         record { values in
           var cursor = tree.cursor()
+          batches[0][0].withUnsafeBytes { key in
+            if isCold { cursor.request(ScanExtent(lower: key, upper: nil, descends: direction < 0, entriesMax: 300)) }
+          }
           _ = try direction > 0 ? cursor.first() : cursor.last()
           while cursor.isValid {
             values.append(Array(try cursor.entry.value))

@@ -122,12 +122,7 @@ extension HTTPFrontend {
       case .get(let query, let isQuorum):
         exchange.kind = .gets
         if isQuorum, calls.readsWait { return try calls.wait(connection, stream: exchange.number) }
-        var out = OutBuffer.fallible
-        defer { out.free() }
-        if try calls.server.getV2(calls.view(), query, reply: reply, into: &out) {
-          guard !out.isRejected else { throw StatusError.outOfMemory }
-          return end(&calls, connection, exchange, out.bytes)
-        }
+        return try get(&calls, connection, exchange, query, reply)
       case .change(let command, let isSilent):
         exchange.kind = V2Metrics.Kind(command.action)
         exchange.isSilent = isSilent
@@ -139,8 +134,26 @@ extension HTTPFrontend {
     }
   }
 
-  /// Resumes a quorum read after ReadIndex has completed or failed. The request is parsed again from its path and
-  /// query.
+  private mutating func get(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ query: V2Query,
+    _ reply: ReplyAddress
+  ) throws(StatusError) {
+    var out = OutBuffer.fallible
+    defer { out.free() }
+    do throws(StatusError) {
+      guard try calls.server.getV2(calls.readView(), query, reply: reply, mayWait: calls.disk.mayWait, into: &out)
+      else {
+        return connection.pointee.deferResponse()
+      }
+    } catch {
+      guard error == .notInMemory else { throw error }
+      return try calls.waitForDisk(query, connection, id: exchange.number)
+    }
+    guard !out.isRejected else { throw StatusError.outOfMemory }
+    end(&calls, connection, exchange, out.bytes)
+  }
+
+  /// Resumes a read that has waited for ReadIndex or the disk. The request is parsed again from its path and query.
   mutating func resume(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange, _ failure: StatusError?
   ) {
