@@ -59,7 +59,7 @@ struct LatestScan: ~Copyable, RangeScan {
     return true
   }
 
-  private mutating func start() throws(MVCCError) -> Bool {
+  @inline(never) private mutating func start() throws(MVCCError) -> Bool {
     guard !isStarted else { return false }
     (isStarted, steps) = (true, range.kind != .single)
     return try cursor.enter(range, descends: false, entriesMax)
@@ -220,6 +220,7 @@ extension Cursor {
     do { return try previous() } catch { throw .storage(error) }
   }
 
+  @inline(never)
   mutating func enter(_ range: KeyRange, descends: Bool, _ entriesMax: Int) throws(MVCCError) -> Bool {
     if isCold, range.kind != .single {
       let upper = range.kind == .bounded ? range.upper : nil

@@ -277,7 +277,7 @@ def test_cold_get_keeps_its_credential(own_store: Store, cgroup: Path) -> None:
 
 @pytest.mark.parametrize("must_wait", [False, pytest.param(True, marks=[pytest.mark.soak, pytest.mark.alone])])
 def test_cold_gets_of_a_client_that_does_not_read(own_store: Store, cgroup: Path, must_wait: bool) -> None:
-    """Gets wait only while the server reads from the disk at a certain rate, which a busy machine may not reach."""
+    """Gets wait only until their values are loaded, which on a busy machine can be before all of them have arrived."""
     node, model, _ = own_store
     groups, large, values = own_store.random_keys(20), Model(), random_values(b"large/", 50, LARGE_VALUE)
     with Native(node) as writer:
@@ -292,7 +292,7 @@ def test_cold_gets_of_a_client_that_does_not_read(own_store: Store, cgroup: Path
             model.check_gets(other, next(groups))
             return disk_waits(node) > before
 
-        # After a pause of this test the server stops making gets wait. Another attempt needs keys that are still cold.
+        # Another attempt needs keys that are still cold.
         for at in range(0, len(values), 10):
             assert eventually(has_waited, TIMEOUT, pause=0)
             before = disk_waits(node)

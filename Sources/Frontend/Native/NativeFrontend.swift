@@ -252,8 +252,7 @@ struct NativeFrontend: Frontend {
     if let found {
       outcome = try calls.respond(found, frame.body, connection, stream: frame.header.stream)
     } else {
-      let reply = later(&calls, connection, frame.header, isPatient: rpc.isPatient)
-      outcome = try calls.respond(rpc, frame.body, connection, reply)
+      outcome = try dispatch(&calls, rpc, connection, frame)
     }
     guard _fastPath(outcome == .responded) else {
       // Remove the open frame. The response gets its own frame later.
@@ -264,6 +263,15 @@ struct NativeFrontend: Frontend {
     let size = connection.pointee.output.count
     guard _fastPath(closeFrame(connection, at, frame.header)) else { throw StatusError.responseTooLarge(size &- at) }
     return .responded
+  }
+
+  /// Out of line, or `handle` would be too large to inline into the loop over a group of gets.
+  @inline(never)
+  private mutating func dispatch(
+    _ calls: inout Calls, _ rpc: RPC, _ connection: ConnectionPointer, _ frame: Frame
+  ) throws(StatusError) -> CallOutcome {
+    let reply = later(&calls, connection, frame.header, isPatient: rpc.isPatient)
+    return try calls.respond(rpc, frame.body, connection, reply)
   }
 
   @inline(__always)
