@@ -105,7 +105,7 @@ package final class StoreWriter {
     revision = batch.word(StoreWord.revision)
     compacted = batch.word(StoreWord.compactedRevision)
     sub = 0
-    if hasV2Events { v2Events.removeAll(keepingCapacity: true) }
+    if hasV2Events { v2Events = [] }
     counts = OperationCounts()
     (addedRows, hasGrown) = (0, false)
     // One deletion may have grown the buffer a thousand times larger than other commands need.

@@ -124,7 +124,8 @@ extension [DiskRead] {
       room -= read.weight
       return room < 0 || !joins(read)
     }
-    let group = Array(prefix(Swift.max(1, end ?? count)))
+    // A copy, because the thread sanitizer does not see the reference count that protects a shared buffer.
+    let group = prefix(Swift.max(1, end ?? count)).map(\.self)
     removeFirst(group.count)
     return group
   }
