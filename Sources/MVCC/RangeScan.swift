@@ -222,6 +222,7 @@ extension Cursor {
 
   @inline(never)
   mutating func enter(_ range: KeyRange, descends: Bool, _ entriesMax: Int) throws(MVCCError) -> Bool {
+    prefetchesValueEnds = false
     if isCold, range.kind != .single {
       let upper = range.kind == .bounded ? range.upper : nil
       request(ScanExtent(lower: range.lower, upper: upper, descends: descends, entriesMax: entriesMax))

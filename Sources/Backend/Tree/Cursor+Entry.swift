@@ -92,7 +92,9 @@ extension Cursor {
     guard leaf.isOverflow(Int(position.slots[position.index])), let run = try overflow else { return (key, try value) }
     let isRequested = readValuesAhead()
     guard tree.source.scratch == nil else { return (key, try value) }
-    return (key, try tree.source.storedValue(run, of: leaf.page, isRequested: isRequested))
+    let stored = try tree.source.storedValue(
+      run, of: leaf.page, isRequested: isRequested, prefetchesEnd: prefetchesValueEnds)
+    return (key, stored)
   }
 
   /// The prefix stays in the buffer while the leaf stays the same.

@@ -18,6 +18,8 @@ import Glibc
   private var readAhead = ReadAhead()
   /// How many of the next leaves and large values need no read-ahead, because `request` has covered them.
   var requested: (leaves: Int32, values: Int32) = (0, 0)
+  /// The end of a large value is on another page. Clear this if the caller reads only the start, or copies from there on.
+  package var prefetchesValueEnds = true
   private var valueAhead = ValueAhead()
   /// The direction in which the scan has entered this leaf: 1 or -1, and 0 before its first step.
   private(set) var scanDirection = 0
@@ -307,7 +309,8 @@ import Glibc
     // A single value after a seek is not yet a scan.
     guard scanDirection != 0 else { return false }
     if tree.source.touchesAhead, tree.source.scratch == nil {
-      valueAhead.willRead(position.index, of: leaf, direction: scanDirection, tree.source)
+      valueAhead.willRead(
+        position.index, of: leaf, direction: scanDirection, withEnds: prefetchesValueEnds, tree.source)
     }
     guard tree.source.isCold else { return false }
     requestValues()

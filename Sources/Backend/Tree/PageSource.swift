@@ -158,11 +158,11 @@ struct PageSource {
 
   /// The same for a value in the file. `isRequested`: its disk read has already been started.
   @inline(__always) func storedValue(
-    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool
+    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool, prefetchesEnd: Bool = true
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let pages = try checkedPages(of: run)
     let page = address(run.first)
-    nt_prefetch(page + (headerSize &+ Int(run.length) &- 1))
+    if prefetchesEnd { nt_prefetch(page + (headerSize &+ Int(run.length) &- 1)) }
     if !isRequested { willRead(run: run.first, pages: pages) }
     if let verified, _slowPath(!verified.contains(run.first)) { try verify(run, pages: pages, of: leaf, verified) }
     try check(PageHeader(page), of: run, in: leaf)

@@ -12,25 +12,27 @@ struct ValueAhead {
 
   /// Called before the value of entry `index` is read. `direction` is 1 or -1.
   @inline(__always)
-  mutating func willRead(_ index: Int, of leaf: LeafPage, direction: Int, _ source: PageSource) {
+  mutating func willRead(_ index: Int, of leaf: LeafPage, direction: Int, withEnds: Bool, _ source: PageSource) {
     let count = leaf.count
     let position = direction > 0 ? index : count &- 1 &- index
     if leaf.page != page || end < position { (page, end) = (leaf.page, position) }
     guard end < count, 4 &* (end &- position) <= window else { return }
     window = min(2 &* window, 32)
     let first = exchange(&end, with: min(end &+ window, count))
-    Self.touch(direction > 0 ? first..<end : count &- end..<count &- first, of: leaf, source)
+    Self.touch(direction > 0 ? first..<end : count &- end..<count &- first, of: leaf, withEnds: withEnds, source)
   }
 
   /// Loads each value's first cache line. It uses real loads, because reads still stalled after prefetch instructions.
   /// All addresses are computed first, so that the loads are close enough for their TLB misses to overlap.
-  @inline(never) private static func touch(_ entries: Range<Int>, of leaf: LeafPage, _ source: PageSource) {
+  @inline(never) private static func touch(
+    _ entries: Range<Int>, of leaf: LeafPage, withEnds: Bool, _ source: PageSource
+  ) {
     var pages = InlineArray<32, UnsafeRawPointer>(repeating: leaf.page)
     let count = min(entries.count, pages.count)
     for i in 0..<count {
       guard let run = source.run(entries.lowerBound &+ i, of: leaf) else { continue }
       pages[i] = source.address(run.first)
-      nt_prefetch(pages[i] + (headerSize &+ run.length &- 1))
+      nt_prefetch(pages[i] + (withEnds ? headerSize &+ run.length &- 1 : headerSize))
     }
     let start = source.meter?.shouldTime(reads: count) == true ? nt_rough_nanoseconds() : nil
     for i in 0..<count { nt_touch(pages[i]) }
