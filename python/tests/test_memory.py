@@ -1,5 +1,6 @@
 """Limits on memory cause errors, and a value is copied once. Each test has a process of its own."""
 
+import os
 import subprocess
 import sys
 import textwrap
@@ -43,7 +44,10 @@ PUTS = [
 
 
 def run(directory, program):
-    subprocess.run([sys.executable, "-c", PRELUDE + textwrap.dedent(program)], cwd=directory, check=True, timeout=300)
+    # glibc briefly maps 128 MiB for a new thread's arena. If `leave` saw that, it would leave 64 MiB too much.
+    env = {**os.environ, "MALLOC_ARENA_MAX": "1"}
+    command = [sys.executable, "-c", PRELUDE + textwrap.dedent(program)]
+    subprocess.run(command, cwd=directory, env=env, check=True, timeout=300)
 
 
 @pytest.mark.parametrize("name", LIMITS)
