@@ -242,6 +242,7 @@ list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list
 
 test-speed: deps-test build lib ## Check the instructions, allocations and locks per request, and the costs of the engine's writes
+	Tests/SharedStores/run $(PRODUCTS)
 	perf/count-writes --lib $(LIB)
 	perf/count-calls --server $(PRODUCTS)/needletail
 

@@ -7,6 +7,35 @@ import NeedletailBackend
 @c @implementation public func nt_get(
   _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes, _ value: UnsafeMutablePointer<nt_bytes>?
 ) -> Int32 {
+  guard let transaction = TransactionPointer(txn), _fastPath(transaction.pointee.home.isHere), let bytes = key.data,
+    _fastPath(transaction.isReading), let value,
+    let slice = transaction.cachedSlice(of: transaction.tree(tree))
+  else { return checkAndGet(txn, tree, key, value) }
+  let attempt = TreeSlice.attempt(bytes, count: key.size, in: slice)
+  guard _fastPath(attempt.count >= 0) else {
+    return attempt.count == TreeSlice.missing
+      ? Int32(deliver(nil, value)) : finishGet(key, after: attempt, slice, value)
+  }
+  value.pointee = nt_bytes(data: attempt.start, size: attempt.count)
+  return Int32(NT_OK)
+}
+
+/// These two are out of line, so that the usual get saves no registers for errors.
+@inline(never) private func finishGet(
+  _ key: nt_bytes, after attempt: TreeSlice.Attempt, _ slice: UnsafePointer<TreeSlice>,
+  _ value: UnsafeMutablePointer<nt_bytes>
+) -> Int32 {
+  do throws(Failure) {
+    let key = try key.asKey()
+    return Int32(deliver(try engine { () throws(DatabaseError) in try slice.pointee.get(key, after: attempt) }, value))
+  } catch {
+    return error.report()
+  }
+}
+
+@inline(never) private func checkAndGet(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes, _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
   status { () throws(Failure) in
     let transaction = try TransactionPointer(checking: txn)
     let key = try key.asKey()
@@ -14,10 +43,14 @@ import NeedletailBackend
     guard let value else {
       return try engine { () throws(DatabaseError) in try slice.pointee.contains(key) } ? NT_OK : NT_NOT_FOUND
     }
-    let found = try engine { () throws(DatabaseError) in try TreeSlice.get(key, in: slice) }
-    value.pointee = found.map { nt_bytes($0) } ?? nt_bytes()
-    return found == nil ? NT_NOT_FOUND : NT_OK
+    return deliver(try engine { () throws(DatabaseError) in try slice.pointee.get(key) }, value)
   }
+}
+
+@inline(__always) private func deliver(_ found: UnsafeRawBufferPointer?, _ value: UnsafeMutablePointer<nt_bytes>) -> Int
+{
+  value.pointee = found.map { nt_bytes($0) } ?? nt_bytes()
+  return found == nil ? NT_NOT_FOUND : NT_OK
 }
 
 @c @implementation public func nt_get_many(

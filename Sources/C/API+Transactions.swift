@@ -99,3 +99,13 @@ private func endTurn(_ handle: DatabasePointer) {
     return NT_OK
   }
 }
+
+@c @implementation public func nt_txn_check_entries(_ txn: OpaquePointer?) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    try transaction.checkHasTrees()
+    transaction.pointee.snapshot?.checkEntries()
+    transaction.pointee.trees.removeAll()
+    return NT_OK
+  }
+}

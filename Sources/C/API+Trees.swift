@@ -2,6 +2,7 @@
 // Opening, listing, measuring and removing trees.
 
 import CNeedletailAPI
+import Glibc
 import NeedletailBackend
 
 @c @implementation public func nt_tree_open(
@@ -13,6 +14,10 @@ import NeedletailBackend
     let transaction = try TransactionPointer(checking: txn)
     try transaction.checkHasTrees()
     let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
+    if transaction.isReading, let known = knownTree(name, in: transaction), (try? transaction.slice(of: known)) != nil {
+      tree.pointee = OpaquePointer(known)
+      return NT_OK
+    }
     let name = if let name { try utf8String(name, "tree name") } else { TreeRegistry.defaultName }
     guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
     if try !exists(name, in: transaction) {
@@ -27,6 +32,11 @@ import NeedletailBackend
     tree.pointee = transaction.pointee.owner.pointee.trees.handle(named: name)
     return NT_OK
   }
+}
+
+private func knownTree(_ name: UnsafePointer<CChar>?, in transaction: TransactionPointer) -> TreePointer? {
+  guard let name else { return transaction.pointee.defaultTree }
+  return transaction.pointee.owner.pointee.trees.known(UnsafeRawBufferPointer(start: name, count: strlen(name)))
 }
 
 private func exists(_ name: String, in transaction: TransactionPointer) throws(Failure) -> Bool {

@@ -92,11 +92,18 @@ extension TransactionPointer {
 
   /// The tree as the transaction sees it now. A pointer, valid until the next call: copying a slice slows a get down.
   @inline(__always) func slice(of tree: TreePointer) throws(Failure) -> UnsafePointer<TreeSlice> {
-    var index = pointee.trees.index(of: tree)
+    if let cached = cachedSlice(of: tree) { return cached }
+    // The search may replace the cache.
+    let index = try findSlice(of: tree)
+    return UnsafePointer(pointee.trees.slices + index)
+  }
+
+  @inline(__always) func cachedSlice(of tree: TreePointer) -> UnsafePointer<TreeSlice>? {
+    let index = pointee.trees.index(of: tree)
     let entry = pointee.trees.entries + index
-    if _slowPath(entry.pointee.tree != tree || entry.pointee.transaction != pointee.id) {
-      index = try findSlice(of: tree)
-    }
+    guard _fastPath(Int(bitPattern: entry.pointee.tree) == Int(bitPattern: tree)),
+      _fastPath(entry.pointee.transaction == pointee.id)
+    else { return nil }
     return UnsafePointer(pointee.trees.slices + index)
   }
 
@@ -111,11 +118,12 @@ extension TransactionPointer {
     try checkOwner(of: tree)
     try checkHasTrees()
     guard let snapshot = pointee.snapshot else { throw .ended }
-    let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.name) }
+    let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.utf8) }
     guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
     let index = pointee.trees.claim(for: tree)
     pointee.trees.slices[index] = found ?? snapshot.emptySlice
-    pointee.trees.entries[index].transaction = pointee.id
+    // The next transaction must not inherit the effect of `nt_txn_check_entries`.
+    if !snapshot.checksEntries { pointee.trees.entries[index].transaction = pointee.id }
     return index
   }
 

@@ -35,6 +35,8 @@ struct TreeCache {
     slices.deallocate()
   }
 
+  func removeAll() { entries.update(repeating: Entry(), count: capacity) }
+
   @inline(__always) func index(of tree: TreePointer) -> Int { tree.pointee.number & (capacity &- 1) }
 
   /// Returns the index of an empty entry for the tree. Earlier indexes and slices become invalid.

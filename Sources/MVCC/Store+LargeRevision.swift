@@ -15,7 +15,7 @@ package final class PinnedSnapshot: @unchecked Sendable {
   /// Takes ownership of `reader`.
   package init(_ reader: ReaderHandle) {
     self.reader = reader
-    view = reader.pin()
+    view = reader.pin().concurrent
   }
 
   deinit { reader.free() }

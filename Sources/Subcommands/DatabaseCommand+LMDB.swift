@@ -62,7 +62,7 @@ extension DatabaseCommand {
     let checking = ProgressLine("checked")
     let bar = ProgressLine("exported")
     try reportingErrors(checking, bar) {
-      var reader = try database.reader()
+      var reader = try Reader(database: database, checks: .entries)
       let snapshot = reader.begin()
       let job = try DumpExport(snapshot, only: line[.tree]) { checking.show(entries: $0) }
       checking.end()

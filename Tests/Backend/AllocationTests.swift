@@ -169,7 +169,7 @@ struct AllocationTests {
     let value = [UInt8](repeating: 7, count: 64 << 20)
     // The value, the room for the batch's lists, and the bits.
     let error = try failing(allocation: 3) { try database.update { try $0.put([1], value, in: $0.tree("t")) } }
-    #expect(error?.description.hasPrefix("cannot allocate 32768 bytes within ") == true)
+    #expect(error?.description.hasPrefix("cannot allocate 65536 bytes within ") == true)
     #expect(database.statistics.fileBytes < 1 << 20)
     try database.update(.durable) { try $0.put([1], [2], in: $0.tree("t")) }
     try database.expectSound()

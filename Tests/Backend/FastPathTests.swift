@@ -7,61 +7,6 @@ import Testing
 
 @testable import NeedletailBackend
 
-private typealias Entries = [[UInt8]: [UInt8]]
-
-/// A tree whose keys share long parts, are prefixes of each other, end in 0x00 or 0xff, or exceed a page's limit.
-private struct TiedTree {
-  let directory: TemporaryDirectory
-  let database: Database
-  let tree: TreeID
-  var entries = Entries()
-  var keys: [[UInt8]] = []
-  var random: SeededGenerator
-
-  init(pageSize: Int, seed: UInt64) throws {
-    directory = try TemporaryDirectory()
-    database = try Database.open(directory.file("db"), options(pageSize: pageSize))
-    tree = try database.write { try $0.openTree("t") }
-    random = SeededGenerator(seed)
-    let prefix = [UInt8](repeating: 47, count: [0, 3, 21][Int(seed % 3)])
-    for _ in 0..<1500 { keys.append(prefix + newKey()) }
-    try edit(1500)
-  }
-
-  private mutating func newKey() -> [UInt8] {
-    var key: [UInt8] = []
-    for _ in 0...random.below(5) {
-      key += repeatElement([0, 97, 255][random.below(3)], count: [1, 2, 8, 9, 19][random.below(5)])
-    }
-    guard random.below(100) == 0 else { return key }
-    return key + repeatElement(1, count: max(0, database.geometry.keyMax - key.count - 24 + random.below(48)))
-  }
-
-  mutating func edit(_ count: Int) throws {
-    let pageSize = database.geometry.pageSize
-    try database.write { batch in
-      for _ in 0..<count {
-        let key = keys[random.below(keys.count)]
-        let length = random.below(random.below(100) == 0 ? pageSize : random.below(2) == 0 ? 3 : pageSize / 32)
-        entries[key] = random.below(5) == 0 ? nil : [UInt8](repeating: UInt8(random.below(256)), count: length)
-        if let value = entries[key] { try batch.put(tree, key, value) } else { _ = try batch.delete(tree, key) }
-      }
-    }
-  }
-
-  /// Each key, and one of its neighbours.
-  var probes: [[UInt8]] {
-    keys.enumerated().flatMap { (i: Int, key: [UInt8]) -> [[UInt8]] in
-      switch i % 4 {
-      case 0: [key, key + [0]]
-      case 1: [key, key + [255]]
-      case 2: [key, Array(key.dropLast())]
-      default: [key, [1] + key]
-      }
-    }
-  }
-}
-
 /// A region of memory between two that fault.
 private final class GuardedMemory {
   private static let margin = 1 << 20
@@ -87,7 +32,7 @@ struct FastPathTests {
 
   /// Counts the wrong results of single and batched gets. `disturb` runs before each kind, because gets repair hints.
   private func wrongGets(
-    _ view: TreeView, _ probes: [[UInt8]], _ entries: Entries, disturb: () throws -> Void = {}
+    _ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTree.Entries, disturb: () throws -> Void = {}
   ) throws -> Int {
     try disturb()
     var wrong = try zip(probes, view.values(probes)).count { entries[$0] != $1 }
@@ -123,10 +68,12 @@ struct FastPathTests {
     var tied = try TiedTree(pageSize: pageSize, seed: seed)
     let (database, tree, probes, old) = (tied.database, tied.tree, tied.probes, tied.entries)
     try database.withSnapshot { snapshot in
-      nonisolated(unsafe) let view = snapshot.tree(tree)
+      let (view, handle) = (snapshot.tree(tree), try database.makeReader())
+      defer { handle.free() }
+      nonisolated(unsafe) let other = handle.pin().tree(tree)
       let rounds = Atomic(0)
       let reader = TestThread {
-        for _ in 0..<4 where (try? wrongGets(view, probes, old)) == 0 { rounds.add(1, ordering: .relaxed) }
+        for _ in 0..<4 where (try? wrongGets(other, probes, old)) == 0 { rounds.add(1, ordering: .relaxed) }
       }
       defer {
         reader.join()
@@ -227,16 +174,23 @@ struct FastPathTests {
       scratch: nil)
     let hints = try #require(RecordHints(fileSize: 1 << 16))
     defer { hints.free() }
+    let meter = MissMeter(nil)
+    defer { meter.free() }
+    let fingers = Fingers(meter)
+    defer { fingers.free() }
     var random = SeededGenerator(seed)
     var answers = 0
-    for _ in 0..<150 {
+    for round: UInt64 in 1...150 {
+      fingers.enter(round)
       _ = memory.place(patient.bytes(pages[random.below(pages.count)]), atEnd: true)
       let page = UnsafeMutableRawPointer(mutating: source.address(last))
       page.setU32(4, last)
       for _ in 0..<random.below(12) {
         page.setU16(20 + 2 * random.below(246), [random.below(50), 512 - random.below(50), 0x8000][random.below(3)])
       }
-      let view = TreeView(source: source, root: TreeRoot(page: last, level: Int32(level), live: 400), hints: hints)
+      let view = TreeView(
+        source: source, root: TreeRoot(page: last, level: Int32(level), live: 400), hints: hints,
+        finger: fingers.finger(of: TreeID(0), packedID: 0))
       view.scrambleHints(&random)
       answers += keys.count { (try? view.value($0)?.count ?? 0) != nil }
       _ = try? view.values(keys)

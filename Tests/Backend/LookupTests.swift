@@ -136,7 +136,11 @@ struct LookupTests {
     let damaged = try Database.open(path, options)
     defer { damaged.close() }
     try damaged.withSnapshot { snapshot in
-      let view = snapshot.tree(try #require(damaged.tree(named: "t")))
+      let tree = try #require(damaged.tree(named: "t"))
+      // Among unverified keys out of order, a finger can find one that a search misses. So it only must not trap there.
+      for key in keys { _ = try? snapshot.tree(tree).value(key) }
+      let view = (options.verifiesReads ? snapshot : snapshot.concurrent).tree(tree)
+      view.hintWords.update(repeating: 0)
       for start in stride(from: 0, to: keys.count, by: 16) {
         let some = Array(keys[start..<start + 16])
         let alone = Result { try some.map { try view.value($0) } }

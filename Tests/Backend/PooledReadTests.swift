@@ -52,6 +52,24 @@ struct PooledReadTests {
     }
   }
 
+  /// Only the first reader of a thread is unavailable to others.
+  @Test func aThreadBorrowsTheSpareReadersOfAnotherWhenTheTableIsFull() throws {
+    let database = try open(readersMax: 12)
+    @Sendable func nestedReads() -> Int { (try? database.read { _ in nestedReads() + 1 }) ?? 0 }
+    #expect(nestedReads() == 12)
+    let count = Guarded(0)
+    try Thread("reader") { count.withLock { $0 = nestedReads() } }.join()
+    #expect(count.withLock { $0 } == 11)
+    #expect(nestedReads() == 11 && database.statistics.readers == 0)
+  }
+
+  @Test func treesWithLongNamesStayApartWhileTheyAlternate() throws {
+    let database = try open()
+    let names = (0..<2).map { "more than 15 bytes: \($0)" }
+    try database.update { update in for name in names { try update.put(name, "", in: update.tree(name)) } }
+    #expect(try (0..<5000).allSatisfy { i in try database.read { try $0.tree(names[i % 2]).contains(names[i % 2]) } })
+  }
+
   @Test func aReadThatThrowsReturnsItsReaderToThePool() throws {
     let database = try open(readersMax: 1)
     #expect(throws: Failed.self) { try database.read { _ in throw Failed() } }

@@ -32,7 +32,8 @@ struct RecordHintsTests {
     try load(directory.file("db")).withSnapshot { (snapshot) throws in
       let view = snapshot.tree(TreeID(0))
       for _ in 0..<3 {
-        #expect(try wrongValues(view) == 0)
+        // Keys in order would follow the finger instead.
+        #expect(try wrongValues(view, Self.keys.indices.map { Self.keys[$0 * 499 % 1280] }) == 0)
         view.scrambleHints(&random)
       }
     }
@@ -45,7 +46,7 @@ struct RecordHintsTests {
     try Database.open(directory.file("db")).withSnapshot { (snapshot) throws in
       let view = snapshot.tree(TreeID(0))
       func verified() -> Int { (0..<view.source.limit).count { view.source.verified?.contains($0) == true } }
-      let some = Array(Self.keys[100..<140])
+      let some = (0..<40).map { Self.keys[100 + $0 * 21 % 40] }
       _ = view.hintWords
       #expect(try wrongValues(view, some) == 0)
       let before = verified()

@@ -92,8 +92,8 @@ extension TreeView {
 
 extension Database {
   /// Runs `body` on a pinned snapshot.
-  func withSnapshot<R>(_ body: (SnapshotView) throws -> R) throws -> R {
-    let reader = try makeReader()
+  func withSnapshot<R>(checks: LeafChecks = .page, _ body: (SnapshotView) throws -> R) throws -> R {
+    let reader = try makeReader(checks: checks)
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }

@@ -74,7 +74,10 @@ static void check_descent(void) {
     for (int byte = 0; byte < i - tail; byte++) page[32 + 8 * i - 1 - byte] = text[byte];
     memcpy(page + 32 + 8 * KEYS + 2 * (i - 1), &record, 2);
   }
-  const struct nt_pages pages = {.base = page, .shift = 12, .size = sizeof page, .prefix = page, .limit = 1, .buckets = buckets, .bucket_count = 32};
+  static struct nt_finger finger;
+  const struct nt_pages pages = {
+      .base = page, .shift = 12, .size = sizeof page, .prefix = page, .limit = 1, .buckets = buckets, .bucket_count = 32,
+      .finger = &finger};
   // The second round follows the hints of the first.
   for (int round = 0; round < 2; round++) {
     for (int i = 1; i <= KEYS; i++) {

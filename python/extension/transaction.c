@@ -159,6 +159,10 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   return Py_NewRef(object);
 }
 
+static PyObject *check_entries(Transaction *txn, NO_PARAMETERS) {
+  return transaction_enter(txn) && succeeded(nt_txn_check_entries(txn->handle)) ? Py_NewRef(Py_None) : NULL;
+}
+
 static void close_cursors(Transaction *txn) {
   while (!link_is_empty(&txn->cursors)) cursor_free_handle(LINK_OWNER(Cursor, txn->cursors.next));
 }
@@ -262,6 +266,7 @@ static PyMethodDef methods[] = {
     NOARGS("commit", commit_method, "commit($self, /)\n--\n\nCommit the transaction."),
     NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
     FASTCALL("_open_tree", tree_open, NULL),
+    NOARGS("_check_entries", check_entries, NULL),
     NOARGS("_tree_names", tree_names, NULL),
     NOARGS("__enter__", return_self, NULL),
     FASTCALL("__exit__", exit_method, NULL),

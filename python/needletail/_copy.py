@@ -37,6 +37,8 @@ def append_all(
 
 
 def copy_entries(snapshot: Transaction[Any], target: Environment) -> None:
+    # The copy has new checksums, so it would hide an invalid leaf for good.
+    snapshot._check_entries()
     with target.begin(write=True) as txn:
         for name in [None, *snapshot.env.dbs(snapshot)]:
             append_all(txn, name, snapshot.cursor(_Database(snapshot.env, name)))

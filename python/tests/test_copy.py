@@ -47,6 +47,33 @@ def test_a_copy_of_an_older_snapshot(env, records, target):
     assert old.get(b"0000") == b""
 
 
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def test_a_copy_rejects_a_forged_leaf_that_a_get_has_accepted(tmp_path):
+    file = tmp_path / "forged"
+    with needletail.open(file, subdir=False) as env, env.begin(write=True) as txn:
+        txn.cursor().putmulti((b"%d" % number, b"value %d" % number) for number in range(5))
+    data = bytearray(file.read_bytes())
+    leaf = memoryview(data)[data.index(b"value 2") & -4096 :][:4096]
+    slots = leaf[32 + 8 * 5 :].cast("H")
+    slots[1] = slots[2]
+    leaf[:4] = crc32c(leaf[4:]).to_bytes(4, "little")
+    file.write_bytes(data)
+    with needletail.open(file, subdir=False, readonly=True) as env:
+        for _ in range(2):
+            with env.begin() as txn:
+                assert txn.get(b"0") == b"value 0"
+            with pytest.raises(needletail.CorruptedError, match="page"):
+                env.copy(tmp_path / "copy")
+
+
 def test_a_copy_beside_a_writer_is_consistent(env, tmp_path):
     named, stop = env.open_db(b"named"), threading.Event()
 

@@ -58,6 +58,8 @@ struct MissMeter {
     state.initialize(to: State(cache: cache))
   }
 
+  init(state: UnsafeMutablePointer<State>) { self.state = state }
+
   func free() { state.deinitialize(count: 1).deallocate() }
 
   @inline(__always) var isCold: Bool { state.pointee.policy.isCold }

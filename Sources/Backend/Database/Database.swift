@@ -198,13 +198,14 @@ public final class Database: @unchecked Sendable {
   // MARK: Reading
 
   /// Takes a reader slot. Throws `readersFull`, `noSpace`, `closed`, or `inUse` in a forked child.
-  package func makeReader() throws(DatabaseError) -> ReaderHandle {
+  package func makeReader(checks: LeafChecks = .entries) throws(DatabaseError) -> ReaderHandle {
     guard !readers.isClosing else { throw .closed }
     try checkHome()
     guard let (index, slot) = readers.take() else {
       throw readers.follower?.claimFailure ?? .readersFull(maximum: readers.capacity)
     }
-    return ReaderHandle(table: readers, index: index, slot: slot, geometry: geometry, tables: tables, cache: cache)
+    return ReaderHandle(
+      table: readers, index: index, slot: slot, geometry: geometry, tables: tables, checks: checks, cache: cache)
   }
 
   package var isOnDisk: Bool { cache != nil }

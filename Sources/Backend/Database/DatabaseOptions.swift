@@ -6,7 +6,7 @@ import Glibc
 public struct DatabaseOptions: Sendable {
   /// The page size in bytes, a power of two from 512 to 65,536. Applies only when the file is created.
   public var pageSize = 4096
-  /// The maximum number of readers. Each open reader uses 128 bytes, and every update scans all open readers.
+  /// The maximum number of readers. Each open reader uses about 4 KiB, and every update scans all open readers.
   public var readersMax = 1 << 20
   /// The maximum file size in bytes. This much address space is reserved on open, unless the process is short of it.
   public var reservation: UInt64 = 1 << 40
@@ -35,7 +35,7 @@ public struct DatabaseOptions: Sendable {
   public var takesTurns = false
   /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`.
   public var immutable = false
-  /// Whether to verify a page's checksum on its first read after opening. If false, only `check` and edits verify it.
+  /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
   /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction
   /// executes a memory fence instead. Intended for benchmarks.

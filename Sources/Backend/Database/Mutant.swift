@@ -64,6 +64,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case scrubsBesideCheckpoints
   case seeksWithoutPrefix
   case guessesWithoutPrefix
+  case fingersOutliveSnapshots
+  case readsVouchForEntries
   case oldFormatLeft
   case labelsMoveFirstToLast
   case cursorIgnoresEdits

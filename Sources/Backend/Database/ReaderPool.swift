@@ -1,7 +1,9 @@
 // Readers that any thread may borrow for one transaction, so that beginning one allocates nothing.
 //
 // A locked instruction would keep the cache misses of consecutive short transactions from overlapping. So each thread
-// reserves one reader that only it takes, with plain loads and stores. Further readers come from a list under a lock.
+// reserves one reader that only it takes, with plain loads and stores. For overlapping transactions it also keeps up to
+// 15 spares. It takes those atomically, so that other threads can borrow them when the reader table is full. Further
+// readers come from a list under a lock.
 //
 // No count of open transactions tells the C API when to free a closed database. Instead:
 //
@@ -30,12 +32,14 @@ package struct ReaderPool: ~Copyable, @unchecked Sendable {
     var all: [PooledReader] = []
     var idle: [PooledReader] = []
     var reservedCount = 0
+    var spares: [PooledReader] = []
     /// Nil until the pool is closed.
     var remaining: Int?
   }
 
   /// A thread hashes to one of 256 indexes, and may take any of the 4 reservations that start there.
   private static var probes: Int { 4 }
+  private static var sparesMax: Int { 15 }
   private static var capacity: Int { 256 + probes }
   private let reservations = UnsafeMutablePointer<Reservation>.allocate(capacity: capacity)
   private let lists = Guarded(Lists())
@@ -67,12 +71,13 @@ package struct ReaderPool: ~Copyable, @unchecked Sendable {
     return nil
   }
 
-  /// The `state` of this thread's own reader, if that is idle. The reader is then in use until its `end`.
+  /// The `state` of one of this thread's own readers, if one is idle. The reader is then in use until its `end`.
   @inline(__always) package func takeReserved() -> UnsafeMutableRawPointer? {
     let thread = UInt(pthread_self())
-    guard home.isHere, let record = reservation(of: thread, or: thread)?.pointee.reader?.record,
-      record.pointee.phase.load(ordering: .acquiring) == .idle
-    else { return nil }
+    guard home.isHere, let record = reservation(of: thread, or: thread)?.pointee.reader?.record else { return nil }
+    guard _fastPath(record.pointee.phase.load(ordering: .acquiring) == .idle) else {
+      return record.pointee.nextSpare?.takeFirstIdle()
+    }
     record.pointee.phase.store(.reading, ordering: .relaxed)
     return record.pointee.state
   }
@@ -87,26 +92,48 @@ package struct ReaderPool: ~Copyable, @unchecked Sendable {
     if let idle = lists.withLock({ $0.idle.popLast() }) {
       reader = idle
     } else {
-      reader = PooledReader(try database.makeReader(), lists)
+      do { reader = PooledReader(try database.makeReader(checks: .page), lists) } catch {
+        guard error != .closed, let spare = lists.withLock({ $0.spares.first { $0.take() } })?.state else {
+          throw error
+        }
+        return spare
+      }
       lists.withLock { $0.all.append(reader) }
     }
     let state = reader.state ?? makeState(reader)
     reader.record.pointee.state = state
     reader.record.pointee.phase.store(.reading, ordering: .relaxed)
     // Idle threads must not use up a small reader table.
-    reserve(reader, limit: database.readers.capacity / 2)
+    let limit = database.readers.capacity / 2
+    // Other processes cannot borrow spares that have shared slots.
+    reserve(reader, limit: limit, spares: min(limit / 2, database.readers.follower == nil ? .max : 256))
     return state
   }
 
-  /// Reserves the reader if this thread has none yet and there is room.
-  private func reserve(_ reader: PooledReader, limit: Int) {
+  /// Keeps the reader for this thread if there is room.
+  private func reserve(_ reader: PooledReader, limit: Int, spares: Int) {
     let thread = UInt(pthread_self())
-    guard let free = reservation(of: thread, or: 0), free.pointee.thread.load(ordering: .relaxed) == 0 else { return }
+    guard let free = reservation(of: thread, or: 0) else { return }
+    if free.pointee.thread.load(ordering: .relaxed) == thread, let own = free.pointee.reader {
+      return addSpare(reader, behind: own, limit: spares)
+    }
     lists.withLock { lists in
       guard lists.reservedCount < limit, free.pointee.thread.load(ordering: .relaxed) == 0 else { return }
       lists.reservedCount += 1
       free.pointee.thread.store(thread, ordering: .relaxed)
       free.pointee.reader = reader
+      reader.record.pointee.isReserved = true
+    }
+  }
+
+  private func addSpare(_ reader: PooledReader, behind own: PooledReader, limit: Int) {
+    var (last, count) = (own, 0)
+    while let next = last.record.pointee.nextSpare { (last, count) = (next, count + 1) }
+    guard count < Self.sparesMax else { return }
+    lists.withLock { lists in
+      guard lists.spares.count < limit else { return }
+      lists.spares.append(reader)
+      last.record.pointee.nextSpare = reader
       reader.record.pointee.isReserved = true
     }
   }
@@ -139,6 +166,8 @@ package struct PooledReader {
   fileprivate struct Record: ~Copyable {
     let phase = Atomic(Phase.idle)
     var isReserved = false
+    /// Only the reserving thread follows it.
+    var nextSpare: PooledReader?
     var state: UnsafeMutableRawPointer?
     let handle: ReaderHandle
     let lists: Unmanaged<Guarded<ReaderPool.Lists>>
@@ -153,6 +182,17 @@ package struct PooledReader {
 
   package var handle: ReaderHandle { record.pointee.handle }
   fileprivate var state: UnsafeMutableRawPointer? { record.pointee.state }
+
+  /// Takes a spare if it is idle. A failing exchange would write the cache line of the thread that uses the spare.
+  fileprivate func take() -> Bool {
+    record.pointee.phase.load(ordering: .relaxed) == .idle
+      && record.pointee.phase.compareExchange(expected: .idle, desired: .reading, ordering: .acquiring).exchanged
+  }
+
+  /// Takes this spare or a later one, and returns its `state`.
+  @inline(never) fileprivate func takeFirstIdle() -> UnsafeMutableRawPointer? {
+    take() ? state : record.pointee.nextSpare?.takeFirstIdle()
+  }
 
   /// Unpins the reader and returns it to the pool. True if the pool is closed and this was its last reader in use.
   @discardableResult @inline(__always) package func end() -> Bool {

@@ -194,13 +194,15 @@ package struct ReaderHandle {
   private let verified: VerifiedPages?
   private let hints: RecordHints?
   private let meter: MissMeter
+  private let fingers: Fingers
   private let shared: UnsafeMutablePointer<SharedPin>?
 
   init(
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
-    tables: ReadTables, cache: PageCache?
+    tables: ReadTables, checks: LeafChecks, cache: PageCache?
   ) {
-    (verified, hints, meter) = (tables.verified, tables.hints, MissMeter(cache))
+    (verified, hints, meter) = (tables.verified?.with(checks), tables.hints, MissMeter(cache))
+    fingers = Fingers(meter)
     self.slot = slot
     published = table.published
     shift = geometry.shift
@@ -217,6 +219,7 @@ package struct ReaderHandle {
   /// Out of line, so that an unshared pin saves no registers for a call.
   @inline(never) private func pinShared() -> SnapshotView {
     guard let snapshot = shared?.pointee.pin() else { return pinPublished() }
+    fingers.enter(snapshot.pointee.transaction.load(ordering: .relaxed))
     return view(of: snapshot)
   }
 
@@ -232,6 +235,7 @@ package struct ReaderHandle {
         published.pointee.load(ordering: .acquiring) == bits
           && snapshot.pointee.transaction.load(ordering: .relaxed) == transaction)
       {
+        fingers.enter(transaction)
         return view(of: snapshot)
       }
     }
@@ -241,7 +245,7 @@ package struct ReaderHandle {
   func view(of snapshot: SnapshotPointer) -> SnapshotView {
     SnapshotView(
       snapshot: snapshot, base: snapshot.pointee.base.unsafelyUnwrapped, shift: shift, pageSize: pageSize,
-      verified: verified, hints: hints, meter: meter)
+      verified: verified, hints: hints, meter: meter, fingers: fingers)
   }
 
   /// Ends the pin, after which the view's pages may be reused. The last pin of a closed database closes the file
@@ -272,6 +276,7 @@ package struct ReaderHandle {
   package func free() {
     unpin()
     meter.free()
+    fingers.free()
     shared?.deinitialize(count: 1).deallocate()
     table._withUnsafeGuaranteedRef { $0.give(back: index) }
     table.release()

@@ -99,9 +99,22 @@ package struct SnapshotView {
   let base: UnsafeRawPointer
   let shift: UInt64
   let pageSize: Int
-  let verified: VerifiedPages?
+  var verified: VerifiedPages?
   let hints: RecordHints?
   let meter: MissMeter
+  var fingers: Fingers?
+
+  /// The same snapshot, for several threads at once.
+  package var concurrent: SnapshotView {
+    var view = self
+    view.fingers = nil
+    return view
+  }
+
+  package var checksEntries: Bool { verified?.checks == .entries }
+
+  /// The fingers go, because their leaves may have passed fewer checks.
+  package mutating func checkEntries() { (verified, fingers) = (verified?.with(.entries), nil) }
 
   /// 0 if the pin of a shared database has failed: `checkOpen` has the error.
   package var transaction: UInt64 { snapshot.pointee.transaction.load(ordering: .relaxed) }
@@ -113,7 +126,9 @@ package struct SnapshotView {
   }
 
   /// The tree of that name, if this snapshot has it. No lock, no allocation.
-  package func tree(named name: String) -> TreeID? {
+  package func tree(named name: String) -> TreeID? { name.withNameBytes { tree(named: $0) } }
+
+  func tree(named name: UnsafeRawBufferPointer) -> TreeID? {
     guard let label = TreeLabel(name) else { return nil }
     for i in 0..<min(snapshot.pointee.treeCount, namedTreesMax) where snapshot.pointee.labels[i] == label {
       return TreeID(UInt8(i))
@@ -135,11 +150,13 @@ package struct SnapshotView {
       meter: meter)
   }
 
-  package func tree(_ id: TreeID) -> TreeView {
+  package func tree(_ id: TreeID) -> TreeView { tree(id, packedID: 0) }
+
+  @inline(__always) func tree(_ id: TreeID, packedID: UInt32) -> TreeView {
     TreeView(
       source: source,
       root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty,
-      hints: Int(id.raw) < treesMax ? hints : nil, id: id)
+      hints: Int(id.raw) < treesMax ? hints : nil, finger: fingers?.finger(of: id, packedID: packedID), id: id)
   }
 }
 

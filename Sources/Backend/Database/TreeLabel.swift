@@ -10,13 +10,15 @@ struct TreeLabel: Equatable {
   private init() {}
 
   init?(_ name: String) {
-    guard Meta.isValidName(name) else { return nil }
-    var name = name
-    name.withUTF8 { bytes in
-      withUnsafeMutableBytes(of: &words) { label in
-        label[0] = UInt8(truncatingIfNeeded: bytes.count)
-        UnsafeMutableRawBufferPointer(rebasing: label[1...]).copyMemory(from: UnsafeRawBufferPointer(bytes))
-      }
+    guard let label = name.withNameBytes({ TreeLabel($0) }) else { return nil }
+    self = label
+  }
+
+  init?(_ name: UnsafeRawBufferPointer) {
+    guard 1...nameMax ~= name.count else { return nil }
+    withUnsafeMutableBytes(of: &words) { label in
+      label[0] = UInt8(truncatingIfNeeded: name.count)
+      UnsafeMutableRawBufferPointer(rebasing: label[1...]).copyMemory(from: name)
     }
   }
 
@@ -28,5 +30,16 @@ struct TreeLabel: Equatable {
 
   var name: String {
     withUnsafeBytes(of: words) { label in String(decoding: label[1..<1 + Int(label[0])], as: UTF8.self) }
+  }
+}
+
+extension String {
+  /// Unlike `withUTF8`, this needs no copy of the string, whose reference count other threads may share.
+  @inline(__always) package func withNameBytes<R, E>(_ body: (UnsafeRawBufferPointer) throws(E) -> R) throws(E) -> R {
+    let found = utf8.withContiguousStorageIfAvailable { bytes in
+      Result { () throws(E) in try body(UnsafeRawBufferPointer(bytes)) }
+    }
+    guard let found else { preconditionFailure("a string on Linux is contiguous") }
+    return try found.get()
   }
 }

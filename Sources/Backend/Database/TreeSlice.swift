@@ -1,5 +1,7 @@
 // A named tree without lifetime checks, for callers in other languages.
 
+import CNeedletail
+
 /// The entries of one named tree, packed or not. Trivial, and valid as long as its view.
 package struct TreeSlice {
   let view: TreeView
@@ -10,14 +12,33 @@ package struct TreeSlice {
     _fastPath(packedID == 0) ? try view.get(key) : try getPacked(key)
   }
 
-  /// The same without a copy of the slice, which Swift makes to call a method through a pointer.
-  package static func get(
-    _ key: UnsafeRawBufferPointer, in slice: UnsafePointer<TreeSlice>
-  ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
-    guard _fastPath(slice.pointee.packedID == 0) else { return try slice.pointee.getPacked(key) }
-    let result = slice.pointee.view.fastGet(key)
-    guard _fastPath(result.count >= 0) else { return try slice.pointee.view.finish(result, key) }
-    return UnsafeRawBufferPointer(start: result.start, count: result.count)
+  /// A value, unless `count` is negative.
+  package typealias Attempt = (start: UnsafeRawPointer?, count: Int)
+  /// The `count` for a missing key.
+  @inlinable package static var missing: Int { NT_MISSING }
+
+  /// The usual case of `get`, for a key of any length. Swift would copy the slice to call a method through a pointer.
+  package static func attempt(_ key: UnsafeRawPointer, count: Int, in slice: UnsafePointer<TreeSlice>) -> Attempt {
+    guard _fastPath(slice.pointee.packedID == 0) else { return (nil, NT_UNUSUAL) }
+    guard let result = slice.pointee.view.fastGet(nt_span(start: key, count: count)) else {
+      return slowAttempt(key, count, slice)
+    }
+    return (result.start, result.count)
+  }
+
+  @inline(never)
+  private static func slowAttempt(_ key: UnsafeRawPointer, _ count: Int, _ slice: UnsafePointer<TreeSlice>) -> Attempt {
+    let key = UnsafeRawBufferPointer(start: key, count: max(0, min(count, longKeyMax)))
+    let result = slice.pointee.view.prepareAndGet(key) ?? slice.pointee.view.countedGet(key)
+    return (result.start, result.count)
+  }
+
+  /// Completes a get whose `attempt` has returned no value.
+  package func get(_ key: UnsafeRawBufferPointer, after attempt: Attempt) throws(DatabaseError)
+    -> UnsafeRawBufferPointer?
+  {
+    guard packedID == 0 else { return try getPacked(key) }
+    return try view.finish(nt_span(start: attempt.start, count: attempt.count), key)
   }
 
   @inline(never)
@@ -68,9 +89,13 @@ extension SnapshotView {
   package var emptySlice: TreeSlice { TreeSlice(view: tree(TreeID(.max)), packedID: 0) }
 
   package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
+    try name.withNameBytes { (name) throws(DatabaseError) in try slice(named: name) }
+  }
+
+  package func slice(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> TreeSlice? {
     if let id = tree(named: name) { return TreeSlice(view: tree(id), packedID: 0) }
     guard let shared = containerTree, let packedID = try shared.packedID(named: name) else { return nil }
-    return TreeSlice(view: shared, packedID: packedID)
+    return TreeSlice(view: tree(shared.id, packedID: packedID), packedID: packedID)
   }
 
   /// Includes the packed trees.

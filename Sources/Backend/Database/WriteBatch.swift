@@ -273,7 +273,7 @@ package final class WriteBatch {
 
   func isLive(_ id: PageID) -> Bool { allocator.isLive(id) }
 
-  /// Whether the page has been verified or written since the file was opened. Its checksum is then a sufficient check.
+  /// Whether the page has been verified in full or written since the open. Its checksum is then a sufficient check.
   func isVerified(_ id: PageID) -> Bool { verified?.contains(id) ?? false }
 
   /// The highest valid transaction of a page in the file. A page that has been neither written nor verified since the

@@ -1,9 +1,9 @@
 // Verifies the structure of a page.
 //
 // A checksum shows only that a page is as it was written, not who wrote it or when: files get copied, disks lose
-// writes, and a CRC can be forged. So every length, count and offset is verified before it is followed: on the page's
-// first read after opening (`PageSource.verify`), and before a writer copies a page that has not been verified. A page
-// that passes can be edited without checks: its lengths are valid, nothing overlaps, and its keys ascend.
+// writes, and a CRC can be forged. So every length, count and offset is verified before a writer follows it. A page that
+// passes can be edited without checks: its lengths are valid, nothing overlaps, and its keys ascend. Readers check the
+// bounds of each record that they use, and so can do with less: see `LeafChecks`.
 
 import CNeedletail
 import Glibc
@@ -11,16 +11,29 @@ import Glibc
 extension PageGeometry {
   /// The defect of a leaf or branch of that level, or nil if the page is valid by itself.
   func fault(in page: UnsafeRawPointer, level: Int) -> CorruptionReason? {
-    let header = PageHeader(page)
-    let lower = level == 0 ? LeafPage(page).lower : BranchPage(page).lower
-    guard header.prefixLength <= prefixMax, lower <= header.upper, header.upper <= pageSize,
-      header.garbage <= pageSize - header.upper
-    else { return .bounds }
+    guard isValid(PageHeader(page), lower: level == 0 ? LeafPage(page).lower : BranchPage(page).lower) else {
+      return .bounds
+    }
     return withUnsafeTemporaryAllocation(of: UInt64.self, capacity: pageSize / 64 + 1) { words in
       words.initialize(repeating: 0)
       var room = Occupancy(words: words)
       return level == 0 ? fault(in: LeafPage(page), &room) : fault(in: BranchPage(page), level: level, &room)
     }
+  }
+
+  /// The defect of a leaf's header, or of its first or last record. The check against its parent reads nothing else.
+  @inline(__always) func fault(inEndsOf leaf: LeafPage) -> CorruptionReason? {
+    @inline(__always) func isBounded(_ i: Int) -> Bool {
+      leaf.isRecordInside(leaf.recordOffset(i, count: leaf.count), pageSize: pageSize)
+        && leaf.keyLength(i) > 0 && leaf.keyLength(i) <= storedKeyMax
+    }
+    guard isValid(leaf.header, lower: leaf.lower) else { return .bounds }
+    return leaf.count == 0 || isBounded(0) && isBounded(leaf.count &- 1) ? nil : .bounds
+  }
+
+  @inline(__always) private func isValid(_ header: PageHeader, lower: Int) -> Bool {
+    header.prefixLength <= prefixMax && lower <= header.upper && header.upper <= pageSize
+      && header.garbage <= pageSize - header.upper
   }
 
   private func fault(in leaf: LeafPage, _ room: inout Occupancy) -> CorruptionReason? {

@@ -20,8 +20,7 @@ let dirtyBit: PageID = 1 << 31
 @inlinable var headerSize: Int { 32 }
 /// The maximum value length in bytes, including the part of a long key that is stored with it.
 let valueMax = Int(Int32.max)
-/// No valid tree is deeper: with two children in each branch, it would have at least 2^24 leaves.
-let depthLimit = 24
+var depthLimit: Int { NT_DEPTH_LIMIT }
 
 enum PageType: UInt8 {
   case leaf = 1

@@ -1,6 +1,7 @@
 // Verifies a page against its ancestors. An intact page may still be the wrong one: an older or newer version, or a
 // page of another file. Its number, type and level do not show that, but its entries do.
 
+import CNeedletail
 import Glibc
 
 /// The constraints that a page's ancestors impose on it.
@@ -18,7 +19,8 @@ struct ParentConstraints {
 }
 
 extension PageGeometry {
-  /// The constraint that the page violates, or nil. The page must be valid by itself.
+  /// The constraint that the page violates, or nil. The page's header and its first and last keys must be valid.
+  @inline(__always)
   func fault(in page: UnsafeRawPointer, level: Int, under place: ParentConstraints) -> CorruptionReason? {
     let header = PageHeader(page)
     guard header.tree == place.tree else { return .kind }
@@ -27,7 +29,7 @@ extension PageGeometry {
     guard live == place.live else { return .count }
     guard place.prefix.contains(header.prefixLength) else { return .prefix }
     let stored = level == 0 ? LeafPage(page).prefix : BranchPage(page).prefix
-    func begins(_ fence: UnsafeRawBufferPointer?) -> Bool {
+    @inline(__always) func begins(_ fence: UnsafeRawBufferPointer?) -> Bool {
       guard let fence else { return true }
       guard let bytes = fence.baseAddress, fence.count >= header.prefixLength else { return false }
       return equalBytes(bytes, stored, header.prefixLength)
@@ -36,22 +38,22 @@ extension PageGeometry {
     return header.count == 0 || areKeysInside(page, level: level, place) ? nil : .fences
   }
 
+  /// The fence keys begin with the page's prefix.
+  @inline(__always)
   private func areKeysInside(_ page: UnsafeRawPointer, level: Int, _ place: ParentConstraints) -> Bool {
-    withUnsafeTemporaryAllocation(byteCount: storedKeyMax + 8, alignment: 8) { buffer in
-      // The buffer is not empty.
-      let key = buffer.baseAddress.unsafelyUnwrapped
-      func compare(_ i: Int, to fence: UnsafeRawBufferPointer) -> Int {
-        let length = level == 0 ? LeafPage(page).copyKey(i, to: key) : BranchPage(page).copySeparator(i, to: key)
-        return compareKeys(UnsafeRawBufferPointer(start: key, count: length), fence)
-      }
-      if let low = place.low {
-        // A leaf's key may equal its lower fence key, but a separator may not.
-        let order = compare(0, to: low)
-        if order < 0 || order == 0 && level > 0 { return false }
-      }
-      guard let high = place.high else { return true }
-      return compare(PageHeader(page).count - 1, to: high) < 0
+    let (count, prefix) = (PageHeader(page).count, PageHeader(page).prefixLength)
+    /// The sign of the fence key minus key i.
+    @inline(__always) func compare(_ fence: UnsafeRawBufferPointer, to i: Int) -> Int {
+      guard let bytes = fence.baseAddress else { return -1 }
+      let head = keyHead(bytes, prefix, fence.count)
+      let own = level == 0 ? LeafPage(page).head(i) : BranchPage(page).head(i, count: count)
+      guard head == own else { return head < own ? -1 : 1 }
+      guard level == 0 else { return BranchPage(page).compare(i, bytes, fence.count, pageSize: pageSize) }
+      return LeafPage(page).compare(i, bytes, fence.count, prefix: prefix, count: count, pageSize: pageSize)
     }
+    // A leaf's key may equal its lower fence key, but a separator may not.
+    if let low = place.low, compare(low, to: 0) >= (level == 0 ? 1 : 0) { return false }
+    return place.high.map { compare($0, to: count - 1) > 0 } ?? true
   }
 
   /// The prefix length that two fence keys imply.
@@ -61,37 +63,60 @@ extension PageGeometry {
 }
 
 extension BranchPage {
-  /// Verifies `page`, which is valid by itself, as child `i` against this branch alone. The branch may have been
+  /// Verifies `page` as child `i` against this branch alone. The branch may have been
   /// verified long ago, so its own offsets are checked again.
   func fault(ofChild i: Int, _ page: UnsafeRawPointer, _ geometry: PageGeometry) -> CorruptionReason? {
-    guard isWellFormed(pageSize: geometry.pageSize), prefixLength <= geometry.storedKeyMax else { return .bounds }
-    return withUnsafeTemporaryAllocation(byteCount: 2 * (geometry.storedKeyMax + 8), alignment: 8) { buffer in
-      // The buffer is not empty.
-      let start = buffer.baseAddress.unsafelyUnwrapped
-      let low = i > 0 ? separator(i - 1, to: start, geometry) : nil
-      let high = i < count ? separator(i, to: start + geometry.storedKeyMax + 8, geometry) : nil
-      guard (low != nil || i == 0) && (high != nil || i == count) else { return .bounds }
-      var prefix = prefixLength...max(prefixLength, geometry.prefixMax)
+    let (count, shared, common) = (count, prefixLength, prefix)
+    guard isWellFormed(pageSize: geometry.pageSize), shared <= geometry.storedKeyMax else { return .bounds }
+    let none: Separator = (0, 0, page)
+    guard let below = i > 0 ? separator(i &- 1, geometry) : none, let above = i < count ? separator(i, geometry) : none
+    else { return .bounds }
+    // Room for two keys of any length would come from the heap.
+    return withUnsafeTemporaryAllocation(byteCount: 2 &* shared &+ below.rest &+ above.rest &+ 8, alignment: 8) {
+      buffer in
+      @inline(__always) func copy(_ key: Separator, to offset: Int) -> UnsafeRawBufferPointer {
+        // The buffer is not empty.
+        let start = buffer.baseAddress.unsafelyUnwrapped + offset
+        start.copyMemory(from: common, byteCount: shared)
+        start.setU64(shared, key.head.bigEndian)
+        if key.rest > 8 { (start + shared + 8).copyMemory(from: key.tail, byteCount: key.rest &- 8) }
+        return UnsafeRawBufferPointer(start: start, count: shared &+ key.rest)
+      }
+      let low = i > 0 ? copy(below, to: 0) : nil
+      let high = i < count ? copy(above, to: shared &+ below.rest) : nil
+      var prefix = shared...max(shared, geometry.prefixMax)
       if let low, let high {
         let implied = geometry.impliedPrefix(low, high)
         prefix = implied...implied
       }
       let place = ParentConstraints(
         tree: header.tree, live: liveCount(i), newest: header.transaction, low: low, high: high, prefix: prefix)
-      return geometry.fault(in: page, level: level - 1, under: place)
+      return geometry.fault(in: page, level: level &- 1, under: place)
     }
   }
 
-  /// Copies separator i. Returns nil if it extends beyond the page or is too long. `out` must hold the longest key plus
-  /// 8 bytes.
-  private func separator(
-    _ i: Int, to out: UnsafeMutableRawPointer, _ geometry: PageGeometry
-  ) -> UnsafeRawBufferPointer? {
-    let slot = page.u16(Self.slotsOffset(count, level: level) + 2 * i)
-    let rest = slot < headerSize || slot > geometry.pageSize - 2 ? slot : page.u16(slot)
-    guard slot < headerSize ? rest <= 8 : slot + 2 + max(0, rest - 8) <= geometry.pageSize,
-      prefixLength + rest <= geometry.storedKeyMax
+  /// What `fault(ofChild:)` reads of this branch, and a descent may not have.
+  @inline(__always) func prefetchFences(of i: Int, pageSize: Int) {
+    guard isWellFormed(pageSize: pageSize), count > 0 else { return }
+    nt_prefetch(prefix)
+    let slots = page + Self.slotsOffset(count, level: level)
+    let (low, high) = (page + slots.u16(2 &* max(0, i &- 1)), page + slots.u16(2 &* min(i, count &- 1)))
+    // Few separators are probably long ones.
+    for line in 0..<(count < 32 ? 4 : 1) {
+      nt_prefetch(low + 64 &* line)
+      nt_prefetch(high + 64 &* line)
+    }
+  }
+
+  private typealias Separator = (head: UInt64, rest: Int, tail: UnsafeRawPointer)
+
+  /// Nil if separator i extends beyond the page or is too long.
+  @inline(__always) private func separator(_ i: Int, _ geometry: PageGeometry) -> Separator? {
+    let slot = page.u16(Self.slotsOffset(count, level: level) &+ 2 &* i)
+    let rest = slot < headerSize || slot > geometry.pageSize &- 2 ? slot : page.u16(slot)
+    guard slot < headerSize ? rest <= 8 : slot &+ max(2, rest &- 6) <= geometry.pageSize,
+      prefixLength &+ rest <= geometry.storedKeyMax
     else { return nil }
-    return UnsafeRawBufferPointer(start: out, count: copySeparator(i, to: out))
+    return (head(i, count: count), rest, page + slot + 2)
   }
 }

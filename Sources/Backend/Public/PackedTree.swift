@@ -52,15 +52,7 @@ package struct TreePlace: Sendable, Equatable {
 private func withPackedKey<R>(
   naming name: String, _ body: (UnsafeRawBufferPointer) throws(DatabaseError) -> R
 ) throws(DatabaseError) -> R {
-  var name = name
-  let result: Result<R, DatabaseError> = name.withUTF8 { name in
-    do throws(DatabaseError) {
-      return .success(try withPackedKey(0, UnsafeRawBufferPointer(name), body))
-    } catch {
-      return .failure(error)
-    }
-  }
-  return try result.get()
+  try name.withNameBytes { (name) throws(DatabaseError) in try withPackedKey(0, name, body) }
 }
 
 var noKey: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0) }
@@ -69,8 +61,12 @@ var noKey: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0)
 extension TreeView {
   /// The number of the packed tree of that name, or nil.
   func packedID(named name: String) throws(DatabaseError) -> UInt32? {
-    guard isTreeName(name) else { return nil }
-    return try withPackedKey(naming: name) { (key) throws(DatabaseError) in
+    try name.withNameBytes { (name) throws(DatabaseError) in try packedID(named: name) }
+  }
+
+  func packedID(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> UInt32? {
+    guard 1...treeNameMax ~= name.count else { return nil }
+    return try withPackedKey(0, name) { (key) throws(DatabaseError) in
       guard let value = try get(key) else { return nil }
       return try number(value)
     }
@@ -85,7 +81,7 @@ extension TreeView {
   }
 
   private func number(_ value: UnsafeRawBufferPointer) throws(DatabaseError) -> UInt32 {
-    guard value.count == 4, let bytes = value.baseAddress, bytes.u32(0) != 0 else {
+    guard value.count == 4, let bytes = value.baseAddress, 1 ..< .max ~= bytes.u32(0) else {
       throw .corrupt(page: root.page, reason: .bounds)
     }
     return bytes.u32(0)
@@ -95,7 +91,7 @@ extension TreeView {
   func ranks(ofPackedID packedID: UInt32) throws(DatabaseError) -> Range<UInt64> {
     let first = try withPackedKey(packedID, noKey) { (key) throws(DatabaseError) in try rank(key) }
     let end = try withPackedKey(packedID + 1, noKey) { (key) throws(DatabaseError) in try rank(key) }
-    guard first <= end else { throw .corrupt(page: root.page, reason: .order) }
+    guard first <= end, end <= Int.max else { throw .corrupt(page: root.page, reason: .order) }
     return first..<end
   }
 

@@ -7,9 +7,9 @@
 public struct Reader: ~Copyable {
   private let place: UnsafeMutablePointer<ReaderState>
 
-  init(database: Database) throws(DatabaseError) {
-    let handle = try database.makeReader()
-    place = .allocate(capacity: 1)
+  package init(database: Database, checks: LeafChecks) throws(DatabaseError) {
+    let handle = try database.makeReader(checks: checks)
+    place = .allocateCacheLines()
     place.initialize(to: ReaderState(handle: handle, home: database.home, database: database, retained: database))
   }
 
@@ -42,7 +42,7 @@ public struct Reader: ~Copyable {
 
 /// The state that a reader's transactions need. Its address is stable, so a transaction is only two words. It is not a
 /// class, because the compiler could release an object after the reader's last use, while a transaction still exists.
-struct ReaderState {
+struct ReaderState: ~Copyable {
   let handle: ReaderHandle
   let home: HomeProcess.Mark
   unowned(unsafe) let database: Database
@@ -55,12 +55,16 @@ struct ReaderState {
 
 /// Caches a tree's view by name and snapshot. Programs request the same few trees in consecutive short transactions,
 /// and finding a tree costs as much as a lookup.
-struct CachedTreeView {
+/// A copy would write the name's reference count.
+struct CachedTreeView: ~Copyable {
   private var snapshot: SnapshotPointer?
   private var transaction: UInt64 = 0
   /// Retained, so that no other string can reuse the address of its storage and match its bit pattern.
   private var name = ""
+  private var nameBits = Self.bits("")
   private var view: TreeView?
+  /// How many more requests for other long names leave `name` in place.
+  private var patience = 0
 
   @inline(__always) private static func bits(_ name: String) -> SIMD2<UInt64> {
     unsafeBitCast(name, to: SIMD2<UInt64>.self)
@@ -70,15 +74,22 @@ struct CachedTreeView {
   @inline(__always) func view(_ name: String, in snapshot: SnapshotPointer) -> TreeView? {
     // A snapshot's address is reused, but its transaction number is not.
     guard self.snapshot == snapshot, transaction == snapshot.pointee.transaction.load(ordering: .relaxed),
-      Self.bits(self.name) == Self.bits(name)
+      nameBits == Self.bits(name)
     else { return nil }
     return view
   }
 
   mutating func keep(_ view: TreeView, _ name: String, in snapshot: SnapshotPointer) {
+    if nameBits != Self.bits(name) {
+      // A string of more than 15 bytes has a reference count, which all threads that use it would write.
+      if name.utf8.count > 15 {
+        guard patience == 0 else { return patience -= 1 }
+        patience = 1024
+      }
+      (self.name, nameBits) = (name, Self.bits(name))
+    }
     self.snapshot = snapshot
     transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
-    self.name = name
     self.view = view
   }
 }
@@ -117,16 +128,15 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   @_lifetime(borrow self)
   @inline(never) private func findTree(_ name: String) throws(DatabaseError) -> Tree {
     let view = place.pointee.handle.view(of: snapshot)
-    if let id = view.tree(named: name) {
-      let tree = view.tree(id)
-      place.pointee.known.keep(tree, name, in: snapshot)
-      return _overrideLifetime(Tree(view: tree), borrowing: self)
-    }
-    guard let tree = view.containerTree, let packedID = try tree.packedID(named: name) else {
+    guard let slice = try view.slice(named: name) else {
       try view.checkOpen()
       throw .noSuchTree(name)
     }
-    return _overrideLifetime(try Tree(view: tree, packedID: packedID), borrowing: self)
+    guard slice.packedID == 0 else {
+      return _overrideLifetime(try Tree(view: slice.view, packedID: slice.packedID), borrowing: self)
+    }
+    place.pointee.known.keep(slice.view, name, in: snapshot)
+    return _overrideLifetime(Tree(view: slice.view), borrowing: self)
   }
 
   /// Returns the names of all trees: the first 48 in order of creation, then the others in the order of their UTF-8
@@ -211,7 +221,9 @@ public struct Tree: ~Escapable {
 
   /// Returns the number of entries whose key is less than `key`. O(log n). Throws `corrupt`.
   public func rank(of key: RawSpan) throws(DatabaseError) -> UInt64 {
-    try place.withKey(key) { (key) throws(DatabaseError) in try view.rank(key) } - first
+    let rank = try place.withKey(key) { (key) throws(DatabaseError) in try view.rank(key) }
+    guard rank >= first else { throw .corrupt(page: view.root.page, reason: .order) }
+    return rank - first
   }
 
   /// Returns an unpositioned cursor over the tree.
@@ -293,11 +305,11 @@ public struct TreeEntry: ~Escapable {
 
 extension Database {
   /// Creates a reader for the calling thread. Throws `readersFull` or `closed`.
-  public func reader() throws(DatabaseError) -> Reader { try Reader(database: self) }
+  public func reader() throws(DatabaseError) -> Reader { try Reader(database: self, checks: .page) }
 
   /// Runs `body` in a read transaction on the newest published state and returns its result.
   ///
-  /// Any number of threads and tasks may call this at once, and calls may nest. The database keeps a reader for each
+  /// Any number of threads and tasks may call this at once, and calls may nest. The database keeps readers for each
   /// calling thread, so further calls take no lock and allocate nothing. Throws `readersFull`, `closed`, or `inUse` in a
   /// forked child, and rethrows errors from `body`.
   public func read<Answer>(_ body: (borrowing ReadTransaction) throws -> Answer) throws -> Answer {

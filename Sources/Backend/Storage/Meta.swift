@@ -31,7 +31,7 @@ enum FormatVersion {
 private let magic: UInt64 = 0x4C54_454C_4445_454E  // "NEEDLETL", read as a little-endian integer
 private let treesOffset = 128
 private let treeSize = 64
-private let nameMax = 31
+let nameMax = 31
 private let wideOffset = treesOffset + treeSize * treesMax
 private let sharedOffset = wideOffset + 4
 private let closedOffset = sharedOffset + 12

@@ -1,94 +1,120 @@
-// One bit for each page that has been verified or written since the file was opened. A read tests the bit, and verifies
-// the checksum only once for each page and open. So corruption on disk causes an error, never a wrong result. The test
-// is cheap: the bits of 100,000 pages fit in the L1 cache, and their address is known before the page arrives.
+// Which pages have been verified or written since the file was opened. A read tests the page's bit, and so verifies the
+// checksum only once for each page and open. The test is cheap: the bit's address is known before the page arrives.
 
 import CNeedletail
 import Glibc
 import Synchronization
 
-/// A trivial handle to the bits. Any thread may set them, and a race only verifies a page twice. A reused page keeps
-/// its bit, because this process wrote its new contents.
-struct VerifiedPages: @unchecked Sendable {
-  private let words: UnsafeMutablePointer<Atomic<UInt64>>
-  private let byteCount: Int
-  /// Stored before the first bit, so that the handle stays small and a small file touches one page.
-  private var newestWord: UnsafeMutablePointer<Atomic<UInt64>> { words - Self.headerWords }
-  /// The number of bytes from `newestWord` on that are writable.
-  private var writableBytes: UnsafeMutablePointer<Atomic<UInt64>> { newestWord + 1 }
-  /// Keeps the writes of `newest` away from the cache lines of the bits.
-  private static var headerWords: Int { 16 }
-  /// Clearing this much takes less time than a mapping and its first fault.
-  private static var heapBytesMax: Int { 32 << 10 }
-  /// The bits of 512 MiB in pages of 4 KiB. Tests with small pages cross several steps.
-  private static var stepBytes: Int { 16 << 10 }
+/// What a reader verifies of a leaf. It verifies branches and large values in full.
+package enum LeafChecks: Int, Sendable {
+  /// The checksum, the header, and the leaf against its parent. That detects what a disk or a crash can do. With a forged
+  /// checksum, keys may be out of order, so the reader's caller must not rely on their order to terminate.
+  case page
+  /// Also each entry's bounds, order and overlap.
+  case entries
+}
 
-  /// Reserves `pagesMax` bits, and covers `pages`. Memory is committed as bits are set. `newest`: the transaction that
-  /// the database was opened at.
+/// A trivial handle to the bits for one kind of `LeafChecks`. Any thread may set them, and a race only verifies a page
+/// twice. A reused page keeps its bits, because this process wrote its new contents.
+struct VerifiedPages: @unchecked Sendable {
+  private struct Header: ~Copyable {
+    let newest: Atomic<UInt64>
+    /// These two include the header.
+    let writableBytes: Atomic<Int>
+    let byteCount: Int
+  }
+
+  /// A word of 64 bits covers 32 pages. Its low half is for `page`, and its high half for `entries`. This points to the
+  /// handle's half of the first word, so that a test need not know the kind.
+  let bits: UnsafeRawPointer
+
+  /// Keeps the writes of `newest` away from the cache lines of the bits.
+  private static var headerBytes: Int { 128 }
+  /// Clearing this much takes less time than a mapping and its first fault.
+  private static var heapBytesMax: Int { 64 << 10 }
+  /// The bits of 512 MiB in pages of 4 KiB. Tests with small pages cross several steps.
+  private static var stepBytes: Int { 32 << 10 }
+  private static var bothHalves: UInt64 { 1 << 32 | 1 }
+
+  init(bits: UnsafeRawPointer) { self.bits = bits }
+
+  /// Reserves the bits of `pagesMax` pages, and covers `pages`. Memory is committed as bits are set. `newest`: the
+  /// transaction that the database was opened at. The handle is for `entries`.
   init(pages: UInt64, of pagesMax: UInt64, newest: UInt64) throws(DatabaseError) {
-    byteCount = Int(pagesMax / 64) * 8 + 4096
+    let byteCount = Int(pagesMax / 32) * 8 + 4096
     let isSmall = byteCount <= Self.heapBytesMax
     let writable = isSmall ? byteCount : Self.bytes(covering: pages, atMost: byteCount)
     let memory = isSmall ? try Allocation.heap(byteCount) : try Allocation.reserve(byteCount)
-    words = memory.bindMemory(to: Atomic<UInt64>.self, capacity: byteCount / 8) + Self.headerWords
     do throws(DatabaseError) {
       if isSmall { memset(memory, 0, byteCount) } else { try Allocation.makeWritable(memory, bytes: writable) }
     } catch {
-      free()
+      munmap(memory, byteCount)
       throw error
     }
-    newestWord.pointee.store(newest, ordering: .relaxed)
-    writableBytes.pointee.store(UInt64(writable), ordering: .relaxed)
+    self = VerifiedPages(bits: memory + Self.headerBytes).with(.entries)
+    header.initialize(to: Header(newest: Atomic(newest), writableBytes: Atomic(writable), byteCount: byteCount))
   }
 
   private static func bytes(covering pages: UInt64, atMost byteCount: Int) -> Int {
-    min(byteCount, ((Int(pages / 64) + headerWords) * 8 / stepBytes + 1) * stepBytes)
+    min(byteCount, ((Int(pages / 32) * 8 + headerBytes) / stepBytes + 1) * stepBytes)
+  }
+
+  var checks: LeafChecks { Int(bitPattern: bits) & 4 == 0 ? .page : .entries }
+
+  func with(_ checks: LeafChecks) -> VerifiedPages { VerifiedPages(bits: start + 4 * checks.rawValue) }
+
+  private var start: UnsafeMutableRawPointer { UnsafeMutableRawPointer(mutating: bits - Int(bitPattern: bits) & 4) }
+  private var header: UnsafeMutablePointer<Header> { (start - Self.headerBytes).assumingMemoryBound(to: Header.self) }
+
+  private func word(of id: PageID) -> UnsafeMutablePointer<Atomic<UInt64>> {
+    start.assumingMemoryBound(to: Atomic<UInt64>.self) + Int(id / 32)
   }
 
   /// Allows `insert` and `remove` for that many pages. The bits beyond them can be read, and are clear.
   func cover(pages: UInt64) throws(DatabaseError) {
-    let bytes = Self.bytes(covering: pages, atMost: byteCount)
-    guard bytes > writableBytes.pointee.load(ordering: .acquiring) else { return }
-    try Allocation.makeWritable(newestWord, bytes: bytes)
-    writableBytes.pointee.max(UInt64(bytes), ordering: .releasing)
+    let bytes = Self.bytes(covering: pages, atMost: header.pointee.byteCount)
+    guard bytes > header.pointee.writableBytes.load(ordering: .acquiring) else { return }
+    try Allocation.makeWritable(header, bytes: bytes)
+    header.pointee.writableBytes.max(bytes, ordering: .releasing)
   }
 
   /// An unverified page with a higher transaction is corrupt.
-  var newest: UInt64 { newestWord.pointee.load(ordering: .relaxed) }
+  var newest: UInt64 { header.pointee.newest.load(ordering: .relaxed) }
 
   /// Raises `newest`. A process that reads what another process writes calls this for each new snapshot.
   func raiseNewest(to transaction: UInt64) {
-    if transaction > newest { newestWord.pointee.max(transaction, ordering: .relaxed) }
+    if transaction > newest { header.pointee.newest.max(transaction, ordering: .relaxed) }
   }
 
-  /// The number of pages that have a bit.
-  var capacity: UInt64 { UInt64(byteCount - 8 * Self.headerWords) * 8 }
-
-  /// The raw bits, for the lookups in C.
-  @inline(__always) var bits: UnsafeRawPointer { UnsafeRawPointer(words) }
+  /// The number of pages that have bits.
+  var capacity: UInt64 { UInt64(header.pointee.byteCount - Self.headerBytes) * 4 }
 
   @inline(__always) func contains(_ id: PageID) -> Bool {
-    words[Int(id &>> 6)].load(ordering: .relaxed) &>> UInt64(id & 63) & 1 == 1
+    bits.assumingMemoryBound(to: Atomic<UInt32>.self)[Int(id / 32) &* 2].load(ordering: .relaxed) &>> id & 1 == 1
   }
 
-  func insert(_ id: PageID) {
-    assert((Int(id >> 6) + Self.headerWords) * 8 < writableBytes.pointee.load(ordering: .relaxed))
-    words[Int(id >> 6)].bitwiseOr(1 << UInt64(id & 63), ordering: .relaxed)
+  /// `entries` implies `page`.
+  func insert(_ id: PageID, passed checks: LeafChecks = .entries) {
+    assert(Int(id / 32) * 8 + Self.headerBytes < header.pointee.writableBytes.load(ordering: .relaxed))
+    let halves = checks == .entries || mutant(.readsVouchForEntries) ? Self.bothHalves : 1
+    word(of: id).pointee.bitwiseOr(halves << UInt64(id % 32), ordering: .relaxed)
   }
 
   /// Clears the bits of an overflow run's continuation pages. They hold user bytes, which must never pass as a tree
   /// page.
   func remove(_ first: PageID, count: Int) {
-    for id in Int(first)..<Int(first) + count {
-      words[id >> 6].bitwiseAnd(~(1 << UInt64(id & 63)), ordering: .relaxed)
+    for id in first..<first + PageID(count) {
+      word(of: id).pointee.bitwiseAnd(~(Self.bothHalves << UInt64(id % 32)), ordering: .relaxed)
     }
   }
 
-  /// These two take the 64 bits around the page's.
-  func isWordClear(of id: PageID) -> Bool { words[Int(id >> 6)].load(ordering: .relaxed) == 0 }
+  /// These two take the 32 pages that share a word with this one.
+  func isWordClear(of id: PageID) -> Bool { word(of: id).pointee.load(ordering: .relaxed) == 0 }
 
-  func clearWord(of id: PageID) { words[Int(id >> 6)].store(0, ordering: .relaxed) }
+  func clearWord(of id: PageID) { word(of: id).pointee.store(0, ordering: .relaxed) }
 
   func free() {
-    if byteCount <= Self.heapBytesMax { Glibc.free(newestWord) } else { munmap(newestWord, byteCount) }
+    let byteCount = header.pointee.byteCount
+    if byteCount <= Self.heapBytesMax { Glibc.free(header) } else { munmap(header, byteCount) }
   }
 }

@@ -77,10 +77,17 @@ import Glibc
   package mutating func seek(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard let bytes = key.baseAddress, key.count > 0 else { return try first() }
     guard _fastPath(key.count <= tree.source.keyMax) else { return try move(toRank: try tree.find(long: key).rank) }
-    if isValid, seekInLeaf(bytes, key.count) { return true }
-    endScan()
+    // The finger is faster than a search if it saves comparing long keys, or prefetches large records.
+    let finger = isValid && (leaf.count < 24 || key.count &- leaf.prefixLength > 16) ? tree.finger?.position : nil
+    if isValid, finger?.pointee.wait ?? 0 >= 0, seekInLeaf(bytes, key.count) {
+      finger?.pointee.wait &-= 1
+      return true
+    }
     guard tree.isFast(key), fastSeek(key) else { return try seekChecked(key) }
-    try enter(path[depth].page)
+    if !isValid || path[depth].page != position.page {
+      endScan()
+      try enter(path[depth].page)
+    }
     return try arrive(at: path[depth].index)
   }
 
@@ -89,16 +96,18 @@ import Glibc
     var pages = tree.pages(gets: 0)
     let meter = tree.source.meter
     let start = meter?.shouldTime(reads: 1) == true ? nt_rough_nanoseconds() : nil
-    defer { if let start { meter?.endTiming(start, reads: 1, at: nil) } }
-    return withUnsafeMutablePointer(to: &path) { path in
+    if start != nil, tree.source.isCold { pages.guesses = false }
+    let isFilled = withUnsafeMutablePointer(to: &path) { path in
       let steps = UnsafeMutableRawPointer(path).assumingMemoryBound(to: Step.self)
       return nt_best_descent().pointee.seek(&pages, nt_span(start: key.baseAddress, count: key.count), steps)
     }
+    if let start { meter?.endTiming(start, reads: 1, at: nil) }
+    return isFilled
   }
 
   /// The checked path of `seek`, for a key of 1 to `keyMax` bytes.
   @inline(never) mutating func seekChecked(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
-    invalidate()
+    endScan()
     guard tree.root.page != 0, let bytes = key.baseAddress else { return false }
     var page = try tree.source.root(tree.root)
     let order = compareToPrefix(key, try tree.treePrefix(page))

@@ -1,6 +1,6 @@
 // The fast path of gets, for one key or many. Its descent is in the C shim's lookups.c.
 //
-// It handles a published tree with verified pages. Other cases fall back to `TreeView.getChecked`, which repeats the
+// It handles a published tree with intact pages. Other cases fall back to `TreeView.getChecked`, which repeats the
 // descent and reports every error.
 
 import CNeedletail
@@ -8,21 +8,18 @@ import CNeedletail
 extension TreeView {
   /// The tree as lookups.h takes it, with hints for that many gets. Requires a known prefix.
   ///
-  /// It is not stored, because a C structure inside `Tree` would change the lifetime rules for the code that uses it.
+  /// It is not stored here, because a C structure inside `Tree` would change the lifetime rules for the code that uses it.
   @inline(__always) func pages(gets: Int) -> nt_pages {
-    var pages = nt_pages(
-      base: source.base, shift: source.shift, size: source.pageSize, verified: source.verified?.bits, prefix: prefix,
-      prefix_length: prefixLength, root: root.page, level: UInt32(truncatingIfNeeded: root.level), limit: source.limit,
-      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: nil,
-      bucket_count: 0,
-      key_count: 0)
-    if gets > 0, let hints { add(hints, gets: gets, to: &pages) }
-    return pages
+    pages(gets > 0 ? hints?.buckets(of: id, entries: hintedEntries, gets: gets) : nil)
   }
 
-  @inline(__always) private func add(_ hints: RecordHints, gets: Int, to pages: inout nt_pages) {
-    (pages.buckets, pages.bucket_count) = hints.buckets(of: id, entries: hintedEntries, gets: gets)
-    pages.key_count = root.live &+ hints.foreignKeys(of: id)
+  @inline(__always) private func pages(_ buckets: RecordHints.Buckets?) -> nt_pages {
+    nt_pages(
+      base: source.base, shift: source.shift, size: source.pageSize, verified: source.verified?.bits, prefix: prefix,
+      prefix_length: prefixLength, root: root.page, level: UInt32(truncatingIfNeeded: root.level), limit: source.limit,
+      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: buckets?.start,
+      bucket_count: buckets?.count ?? 0, key_count: buckets == nil ? 0 : root.live &+ (hints?.foreignKeys(of: id) ?? 0),
+      finger: finger?.position)
   }
 
   /// In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
@@ -37,24 +34,42 @@ extension TreeView {
 
   /// A value, or a code for `finish`. Does not throw on purpose: a function that can build errors spills registers to do
   /// so.
-  @inline(__always) func fastGet(_ key: UnsafeRawBufferPointer) -> nt_span {
-    guard isFast(key) else { return nt_span(start: nil, count: NT_UNUSUAL) }
-    let later = nt_span(start: nil, count: NT_SEARCHING)
-    if source.meter?.shouldTime(reads: 1) == true { return later }
-    var pages = pages(gets: 0)
-    if let hints {
-      guard _fastPath(hints.hasRoom(id, entries: hintedEntries)) else { return later }
-      add(hints, gets: 0, to: &pages)
-    }
-    return nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
+  @inline(__always) func lookUp(_ key: UnsafeRawBufferPointer) -> nt_span {
+    fastGet(nt_span(start: key.baseAddress, count: key.count)) ?? slowLookUp(key)
   }
 
-  /// Replaces a `fastGet` that has returned NT_SEARCHING, because it is to be timed or must ask for hints. Any other call
-  /// from there would make every get spill registers.
+  @inline(never) private func slowLookUp(_ key: UnsafeRawBufferPointer) -> nt_span {
+    prepareAndGet(key) ?? countedGet(key)
+  }
+
+  /// The usual case of `lookUp`, and otherwise nil. It accepts any length.
+  @inline(__always) func fastGet(_ key: nt_span) -> nt_span? {
+    guard let finger, _fastPath(finger.pointee.preparedRoot == Int(root.page)),
+      _fastPath(UInt(bitPattern: key.count &- 1) < UInt(bitPattern: source.keyMax)),
+      source.meter?.shouldTime(reads: 1) != true
+    else { return nil }
+    return nt_best_descent().pointee.get(finger.pages, key)
+  }
+
+  /// The first get of a tree in a snapshot, or after another tree with the same finger. Nil if it needs `countedGet`.
+  @inline(__always) func prepareAndGet(_ key: UnsafeRawBufferPointer) -> nt_span? {
+    guard isFast(key) else { return nt_span(start: nil, count: NT_UNUSUAL) }
+    let buckets = hints?.settledBuckets(of: id, entries: hintedEntries)
+    guard let finger, buckets != nil || hints == nil, source.meter?.shouldTime(reads: 1) != true else { return nil }
+    (finger.pointee.pages, finger.pointee.preparedRoot) = (pages(buckets), Int(root.page))
+    return nt_best_descent().pointee.get(finger.pages, nt_span(start: key.baseAddress, count: key.count))
+  }
+
+  /// A get that is to be timed, must ask for hints, or has no finger.
   @inline(never) func countedGet(_ key: UnsafeRawBufferPointer) -> nt_span {
+    // Another thread may have moved the tree's hints.
+    finger?.pointee.preparedRoot = -1
+    let counts = finger?.pointee.position.uncounted_gets ?? 0 == 0
+    if !counts { finger?.pointee.position.uncounted_gets &-= 1 }
     // A cold reader always comes here. It uses no hints, because a wrong guess could read a page from disk.
-    var pages = pages(gets: source.isCold ? 0 : 1)
-    let start = source.meter?.shouldTime(reads: 0) == true ? nt_rough_nanoseconds() : nil
+    var pages = pages(gets: counts && !source.isCold ? 1 : 0)
+    if source.isCold { pages.guesses = false }
+    let start = source.meter?.shouldTime(reads: 1) == true ? nt_rough_nanoseconds() : nil
     let result = nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
     guard let start, let meter = source.meter else { return result }
     let offset = result.start.map { $0 - pages.base }
@@ -72,7 +87,6 @@ extension TreeView {
   @inline(never)
   private func rest(of result: nt_span, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer?
   {
-    if result.count == NT_SEARCHING { return try finish(countedGet(key), key) }
     guard result.count == NT_OVERFLOW, let reference = result.start else { return try getChecked(key) }
     let leaf = reference - (reference - source.base) & (source.pageSize - 1)
     return try source.overflowValue(OverflowReference(reference), of: leaf)

@@ -40,51 +40,21 @@ struct PageSource {
 
   /// Returns a tree's root with the checks of `page`. Also verifies the whole page on its first read.
   @inline(__always) func root(_ root: TreeRoot) throws(DatabaseError) -> UnsafeRawPointer {
-    let level = Int(root.level)
     if let verified, _slowPath(isInFile(root.page) && !verified.contains(root.page)) {
-      try verify(root.page, level: level, verified) { (page) in
-        let live = level == 0 ? UInt64(PageHeader(page).count) : BranchPage(page).totalCount
-        return live == root.live ? nil : .count
-      }
+      try verify(root, verified)
     }
-    return try page(root.page, level: level)
+    return try page(root.page, level: Int(root.level))
   }
 
   /// Returns child `i` of a branch with the checks of `page`. Also verifies the whole page on its first read.
   @inline(__always) func child(_ branch: BranchPage, _ i: Int, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
     let id = branch.child(i)
     if let verified, _slowPath(isInFile(id) && !verified.contains(id)) {
-      try verify(id, level: level, verified) { (page) in
-        branch.fault(ofChild: i, page, PageGeometry(known: pageSize))
-      }
+      try verify(child: i, of: branch, level: level, verified)
     } else {
       observe(id)
     }
     return try page(id, level: level)
-  }
-
-  /// Verifies, on a page's first read since the file was opened, everything that later reads assume. Pages written
-  /// since then are already marked, so this page cannot be newer than the checkpoint that was opened.
-  @inline(never) private func verify(
-    _ id: PageID, level: Int, _ verified: VerifiedPages, _ fault: (UnsafeRawPointer) -> CorruptionReason?
-  ) throws(DatabaseError) {
-    if let residency {
-      return try residency.admit(PageSpan(first: id, count: 1), of: self) { (source) throws(DatabaseError) in
-        if let verified = source.verified, !verified.contains(id) {
-          try source.verify(id, level: level, verified, fault)
-        }
-      }
-    }
-    probe(id)
-    let page = address(id)
-    let header = PageHeader(page)
-    guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
-    guard header.checksum(pageSize: pageSize) == header.crc else { throw .corrupt(page: id, reason: .checksum) }
-    guard header.transaction <= verified.newest else { throw .corrupt(page: id, reason: .transaction) }
-    if let reason = PageGeometry(known: pageSize).fault(in: page, level: level) ?? fault(page) {
-      throw .corrupt(page: id, reason: reason)
-    }
-    verified.insert(id)
   }
 
   @inline(never) private func slowPage(_ id: PageID, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
@@ -113,7 +83,7 @@ struct PageSource {
     scratch?._withUnsafeGuaranteedRef { $0.spilling(first) } ?? address(first)
   }
 
-  @inline(never) private func wrongPage(_ page: UnsafeRawPointer, _ id: PageID, level: Int) -> DatabaseError {
+  @inline(never) func wrongPage(_ page: UnsafeRawPointer, _ id: PageID, level: Int) -> DatabaseError {
     .corrupt(page: id, reason: PageHeader(page).id == id ? .kind : .identity)
   }
 
@@ -167,23 +137,6 @@ struct PageSource {
     if let verified, _slowPath(!verified.contains(run.first)) { try verify(run, pages: pages, of: leaf, verified) }
     try check(PageHeader(page), of: run, in: leaf)
     return UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
-  }
-
-  @inline(never) private func verify(
-    _ run: OverflowReference, pages: Int, of leaf: UnsafeRawPointer, _ verified: VerifiedPages
-  ) throws(DatabaseError) {
-    if let residency {
-      return try residency.admit(PageSpan(first: run.first, count: pages), of: self) { (source) throws(DatabaseError) in
-        _ = try source.storedValue(run, of: leaf, isRequested: true)
-      }
-    }
-    let page = address(run.first)
-    try check(PageHeader(page), of: run, in: leaf)
-    if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
-    guard PageHeader(page).isOverflowIntact, nt_crc32c(0, page + headerSize, Int(run.length)) == run.crc else {
-      throw .corrupt(page: run.first, reason: .checksum)
-    }
-    verified.insert(run.first)
   }
 
   /// The number of a run's pages. Throws unless they lie in the file.

@@ -25,6 +25,8 @@ struct RecordHints: @unchecked Sendable {
     }
   }
 
+  typealias Buckets = (start: UnsafeMutableRawPointer?, count: UInt64)
+
   /// Each tree's region, followed by `next` and `end`.
   private let regions: UnsafeMutablePointer<Region>
   /// The bucket at which the next region begins.
@@ -75,17 +77,20 @@ struct RecordHints: @unchecked Sendable {
   }
 
   /// The buckets of a tree with that many entries, for `gets` gets. There are none until the tree has been read often.
-  /// With 0 gets, it returns the present buckets, and calls nothing.
-  @inline(__always)
-  func buckets(of tree: TreeID, entries: UInt64, gets: Int) -> (start: UnsafeMutableRawPointer?, count: UInt64) {
-    let region = regions + Int(tree.raw)
-    let fits = gets == 0 || hasRoom(tree, entries: entries)
-    let extent = _fastPath(fits) ? region.pointee.extent.load(ordering: .relaxed) : request(region, entries, gets)
-    return (table + Int(extent >> 32) &* NT_BUCKET_BYTES, extent & 0xffff_ffff)
+  @inline(__always) func buckets(of tree: TreeID, entries: UInt64, gets: Int) -> Buckets {
+    settledBuckets(of: tree, entries: entries) ?? buckets(in: request(regions + Int(tree.raw), entries, gets))
   }
 
-  @inline(__always) func hasRoom(_ tree: TreeID, entries: UInt64) -> Bool {
-    entries <= regions[Int(tree.raw)].entriesMax.load(ordering: .relaxed)
+  /// The same without a call. Nil if gets must still ask for a region.
+  @inline(__always) func settledBuckets(of tree: TreeID, entries: UInt64) -> Buckets? {
+    guard _fastPath(entries <= regions[Int(tree.raw)].entriesMax.load(ordering: .relaxed)) else {
+      return entries > Self.bucketsMax * Self.load.useless ? (table, 0) : nil
+    }
+    return buckets(in: regions[Int(tree.raw)].extent.load(ordering: .relaxed))
+  }
+
+  @inline(__always) private func buckets(in extent: UInt64) -> Buckets {
+    (table + Int(extent >> 32) &* NT_BUCKET_BYTES, extent & 0xffff_ffff)
   }
 
   /// The most keys of other trees that have hints in a tree's buckets.

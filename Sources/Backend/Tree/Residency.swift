@@ -58,7 +58,7 @@ package final class ResidencyGuard {
     (missing, marks) = (nil, 4)
     return SnapshotView(
       snapshot: view.snapshot, base: view.base, shift: view.shift, pageSize: view.pageSize, verified: resident,
-      hints: nil, meter: meter)
+      hints: nil, meter: meter, fingers: nil)
   }
 
   /// Call it before a read that has failed is repeated.

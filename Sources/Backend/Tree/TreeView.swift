@@ -13,13 +13,18 @@ package struct TreeView {
   let prefixLength: Int
   /// Nil in a batch, and if hints are disabled.
   let hints: RecordHints?
+  /// Points into the reader's state. Nil in a batch.
+  let finger: UnsafeMutablePointer<Finger>?
   /// Selects the tree's hints.
   let id: TreeID
   /// False for a file larger than memory, where a wrong guess could read even a verified page from disk.
   let guessesChildren: Bool
 
-  init(source: PageSource, root: TreeRoot, hints: RecordHints? = nil, id: TreeID = TreeID(0)) {
-    (self.source, self.root, self.hints, self.id) = (source, root, hints, id)
+  init(
+    source: PageSource, root: TreeRoot, hints: RecordHints? = nil, finger: UnsafeMutablePointer<Finger>? = nil,
+    id: TreeID = TreeID(0)
+  ) {
+    (self.source, self.root, self.hints, self.finger, self.id) = (source, root, hints, finger, id)
     (prefix, prefixLength) = Self.knownPrefix(source, root)
     guessesChildren = hints != nil && !source.isLargerThanMemory
   }
@@ -44,14 +49,13 @@ package struct TreeView {
   /// parent.
   @inline(never)
   package func get(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer? {
-    try finish(fastGet(key), key)
+    try finish(lookUp(key), key)
   }
 
   /// Whether the tree has `key`. Reads and verifies no value, unless it holds the rest of a long key.
   package func contains(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
     guard key.count <= source.keyMax else { return try find(long: key).isFound }
-    var result = fastGet(key).count
-    if result == NT_SEARCHING { result = countedGet(key).count }
+    let result = lookUp(key).count
     guard result == NT_UNUSUAL else { return result != NT_MISSING }
     return try findChecked(key) != nil
   }

@@ -55,6 +55,7 @@ NT_INLINE long compare_separators(Pages *pages, const void *page, const void *ke
   while (low < high) {
     const long middle = (low + high) >> 1, slot = slots[middle];
     prefetch(page + slots[(low + middle) >> 1]), prefetch(page + slots[(middle + high) >> 1]);
+    prefetch_tail(page + slot, length - prefix);
     if (unlikely(slot + 2 > pages->size)) return n + 1;
     const long rest = slot < HEADER ? min(slot, 8) : u16(page + slot);
     if (unlikely(slot + 2 + rest - 8 > pages->size)) return n + 1;
@@ -78,6 +79,17 @@ NT_INLINE long settle_tie(Pages *pages, Lookup *lookup, long first, Way way) {
   return first + distance;
 }
 
+/// `preserve_most` leaves the registers to the descents that need no call.
+__attribute__((noinline, preserve_most)) static bool verify_child(Pages *pages, const void *branch, long child) {
+  return pages->finger && pages->finger->verify(pages, branch, child);
+}
+
+/// Counts a descent to the same leaf as the last one, or to a neighbour.
+NT_INLINE void watch(Finger *finger, const uint32_t *reference) {
+  finger->wait -= (uintptr_t)(reference + 1) - finger->reference <= 2 * sizeof *reference;
+  finger->reference = (uintptr_t)reference;
+}
+
 /// Also records the branch and the child in `path`, unless that is NULL.
 NT_INLINE bool step_to_child(Pages *pages, Lookup *lookup, long level, struct nt_path_step *path, Way way) {
   const void *page = lookup->page;
@@ -91,6 +103,10 @@ NT_INLINE bool step_to_child(Pages *pages, Lookup *lookup, long level, struct nt
   if (unlikely(children_of(heads, n)[i] >= pages->limit)) return end(lookup, NT_UNUSUAL);
   move_to(pages, lookup, children_of(heads, n)[i]);
   prefetch(lookup->page);
+  // A wrong guess must not read from disk, so it touches no unverified page.
+  if (unlikely(!is_verified(pages, lookup->id)) && (lookup->is_guess || !verify_child(pages, page, i)))
+    return end(lookup, NT_UNUSUAL);
+  if (level == 1 && way.is_watched) watch(pages->finger, children_of(heads, n) + i);
   // The branch has the leaf's count, which locates its arrays before its header arrives.
   if (level == 1) prefetch_leaf(pages, lookup, counts_of(heads, n)[way.is_batch && !lookup->bucket ? 0 : i], way);
   else if (level == 2) prefetch_branch(lookup->page, way);

@@ -77,13 +77,16 @@ __attribute__((noinline, cold)) static void renew_if_stale(const struct nt_pages
 
 /// Replaces the hint with the same tag, or takes an empty word. A full bucket gives up a word only one time in eight:
 /// its keys would otherwise evict each other for ever, and each write takes the cache line from all other readers.
-NT_INLINE void store_hint(const struct nt_pages *pages, uint32_t *bucket, uint32_t hint, tag_search find_tag) {
+/// Returns whether the bucket had the hint already.
+NT_INLINE bool store_hint(const struct nt_pages *pages, uint32_t *bucket, uint32_t hint, tag_search find_tag) {
   uint32_t *word = find_tag(bucket, (uint8_t)hint) ?: find_tag(bucket, 0);
   if (!word) {
     const uint64_t victim = one_of_64();
-    if (victim >= BUCKET_WORDS) return;
+    if (victim >= BUCKET_WORDS) return false;
     renew_if_stale(pages, bucket);
     word = bucket + victim;
   }
-  if (__atomic_load_n(word, __ATOMIC_RELAXED) != hint) __atomic_store_n(word, hint, __ATOMIC_RELAXED);
+  if (__atomic_load_n(word, __ATOMIC_RELAXED) == hint) return true;
+  __atomic_store_n(word, hint, __ATOMIC_RELAXED);
+  return false;
 }

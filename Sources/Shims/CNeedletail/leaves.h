@@ -68,18 +68,30 @@ NT_INLINE bool is_hinted_entry(Pages *pages, const Lookup *lookup, long i) {
          has_rest(pages, lookup, record);
 }
 
+/// The hint for entry i, given the choices in the branches.
+NT_INLINE uint32_t hint_for(Pages *pages, const Lookup *lookup, long i) {
+  const long n = lookup->count, record = leaf_slots(lookup->page, n)[i];
+  return lookup->trail | (uint32_t)(part_of(pages, record) << TAG_BITS | i >> lost_bits(n, lookup->used) << lookup->used);
+}
+
 /// Ends the lookup at entry i, and remembers the way there.
 NT_INLINE bool learn(Pages *pages, Lookup *lookup, long i, Way way) {
-  const long n = lookup->count, record = leaf_slots(lookup->page, n)[i];
-  if (lookup->bucket) {
-    const long fields = part_of(pages, record) << TAG_BITS | i >> lost_bits(n, lookup->used) << lookup->used;
-    store_hint(pages, lookup->bucket, lookup->trail | (uint32_t)fields, way.find_tag);
-  }
+  const long record = leaf_slots(lookup->page, lookup->count)[i];
+  if (lookup->bucket) store_hint(pages, lookup->bucket, hint_for(pages, lookup, i), way.find_tag);
   lookup->index = i;
   return take_value(pages, lookup, record);
 }
 
-/// Finds the first entry with the key's head, unless the hint leads to the record.
+/// Finds the first entry with the key's head.
+NT_INLINE bool search_heads(Lookup *lookup, Way way) {
+  const void *page = lookup->page;
+  const long n = lookup->count, i = lookup->index = nt_search_with(way.below, leaf_heads(page), n, lookup->head);
+  if (i == n || leaf_heads(page)[i] != lookup->head) return end(lookup, NT_MISSING);
+  prefetch(page + leaf_slots(page, n)[i]);
+  return true;
+}
+
+/// Enters the leaf and searches its heads, unless the hint leads to the record.
 NT_INLINE bool step_to_entry(Pages *pages, Lookup *lookup, Way way) {
   if (!enter(pages, lookup, 0)) return false;
   const void *page = lookup->page;
@@ -95,10 +107,7 @@ NT_INLINE bool step_to_entry(Pages *pages, Lookup *lookup, Way way) {
     for (long i = lookup->index + 1; i < min(n, lookup->index + BLOCK); i++)
       if (unlikely(is_hinted_entry(pages, lookup, i))) return learn(pages, lookup, i, way);
   }
-  const long i = lookup->index = nt_search_with(way.below, leaf_heads(page), n, lookup->head);
-  if (i == n || leaf_heads(page)[i] != lookup->head) return end(lookup, NT_MISSING);
-  prefetch(page + leaf_slots(page, n)[i]);
-  return true;
+  return search_heads(lookup, way);
 }
 
 /// Compares the tails of the entries with the key's head.
@@ -117,6 +126,7 @@ NT_INLINE bool step_to_record(Pages *pages, Lookup *lookup, Way way) {
   }
   while (low < high) {
     const long middle = (low + high) >> 1, record = slots[middle];
+    prefetch_tail(page + record, lookup->length - prefix);
     if (!is_inside(pages, page, record)) return end(lookup, NT_UNUSUAL);
     const long order =
         compare_tails(lookup->key + prefix + 8, lookup->length - prefix, page + record + 4, u16(page + record));

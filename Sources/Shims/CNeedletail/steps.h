@@ -6,6 +6,7 @@
 
 typedef const struct nt_pages Pages;
 typedef struct nt_span Span;
+typedef struct nt_finger Finger;
 
 typedef struct {
   const void *key, *page;
@@ -32,10 +33,17 @@ typedef struct {
 typedef struct {
   nt_count_below below;
   tag_search find_tag;
-  /// These two are not inlined, which leaves the registers to a descent that needs neither.
+  block_hash hash_blocks;
+  /// These are not inlined, which leaves the registers to a lookup that needs none of them.
   long (*compare_separators)(Pages *, const void *page, const void *key, long length, long first);
   Span (*get_again)(Pages *, Span key);
+  Span (*get_nearby)(Pages *, Span key);
+  Span (*move_finger)(Pages *, Span key);
+  Span (*place_finger)(Pages *, Span key);
+  void (*trace_forks)(Pages *, const void *key, long length);
   bool is_batch;
+  /// Whether the descent tells the finger where it has ended.
+  bool is_watched;
 } Way;
 
 enum { HEADER = 32, LINE = 64, BLOCK = 16, OVERFLOW_FLAG = 0x8000, OVERFLOW_BYTES = 16 };
@@ -43,8 +51,14 @@ enum { HEADER = 32, LINE = 64, BLOCK = 16, OVERFLOW_FLAG = 0x8000, OVERFLOW_BYTE
 NT_INLINE long level_of(const uint8_t *page) { return page[17]; }
 NT_INLINE long count_of(const void *page) { return u16(page + 20); }
 NT_INLINE long prefix_of(const void *page) { return u16(page + 22); }
+NT_INLINE long upper_of(const void *page) { return u32(page + 24); }
 NT_INLINE const uint64_t *branch_heads(const void *page, long n) { return page + ((HEADER + n / BLOCK * 8 + 63) & ~63); }
 NT_INLINE const uint64_t *leaf_heads(const void *page) { return page + HEADER; }
+
+/// A comparison of long keys would wait for each of their cache lines in turn.
+NT_INLINE void prefetch_tail(const void *tail, long rest) {
+  if (unlikely(rest > 2 * LINE)) for (long line = 1; line < 5; line++) prefetch(tail + line * LINE);
+}
 
 /// Ends the lookup. A step returns whether its lookup goes on.
 NT_INLINE bool end(Lookup *lookup, long code) {
@@ -58,36 +72,44 @@ NT_INLINE uint32_t hint_of(const Lookup *lookup, Way way) {
   return word ? __atomic_load_n(word, __ATOMIC_RELAXED) : 0;
 }
 
-NT_INLINE void move_to(Pages *pages, Lookup *lookup, uint32_t id) {
-  lookup->id = id;
-  lookup->page = pages->base + ((uint64_t)id << pages->shift);
+NT_INLINE const void *page_at(Pages *pages, uint32_t id) { return pages->base + ((uint64_t)id << pages->shift); }
+
+NT_INLINE void move_to(Pages *pages, Lookup *lookup, uint32_t id) { lookup->id = id, lookup->page = page_at(pages, id); }
+
+NT_INLINE bool is_verified(Pages *pages, uint32_t id) {
+  const uint32_t *bits = pages->verified;
+  return unlikely(!bits) || likely(__atomic_load_n(bits + (uint64_t)(id / 32) * 2, __ATOMIC_RELAXED) >> id % 32 & 1);
 }
 
-/// Checks that the page has been verified, has the expected number and kind, and contains the arrays that a search by
-/// heads reads. An unverified page is not touched, because a wrong guess must not read from disk.
+/// Counts of 2 bytes end by byte 14.5 n + 101 of a branch. With its slots, a valid one has at least 16 n + 70 bytes.
+NT_INLINE bool is_searchable(Pages *pages, long n) { return n * 16 + 70 <= pages->size; }
+
+/// Checks that the page has the expected number and kind, and contains the arrays that a search by heads reads.
 NT_INLINE bool enter(Pages *pages, Lookup *lookup, long level) {
   const void *page = lookup->page;
-  const uint64_t *verified = pages->verified;
   const uint32_t id = lookup->id;
-  if (likely(verified) && unlikely(!(__atomic_load_n(verified + id / 64, __ATOMIC_RELAXED) >> id % 64 & 1)))
-    return end(lookup, NT_UNUSUAL);
   const long n = count_of(page), prefix = prefix_of(page);
-  // Counts of 2 bytes end by byte 14.5 n + 101 of a branch. With its slots, a valid one has at least 16 n + 70 bytes.
-  const long bytes = level ? n * 16 + 70 : HEADER + n * 10 + prefix;
+  const bool fits = level ? is_searchable(pages, n) : HEADER + n * 10 + prefix <= pages->size;
   if (unlikely(u32(page + 4) != id) || unlikely(u16(page + 16) != (level ? 2 | level << 8 : 1)) ||
-      unlikely(bytes > pages->size) || unlikely(prefix > lookup->length))
+      unlikely(!fits) || unlikely(prefix > lookup->length))
     return end(lookup, NT_UNUSUAL);
   lookup->count = n, lookup->heads = level ? branch_heads(page, n) : leaf_heads(page);
   lookup->head = key_head(lookup->key, prefix, lookup->length);
   return true;
 }
 
+NT_INLINE uint8_t tag_of(uint64_t hash) { return (uint8_t)hash ?: 1; }
+
+NT_INLINE uint32_t *bucket_of(Pages *pages, uint64_t hash) {
+  return pages->buckets + ((hash >> 32) * pages->bucket_count >> 32) * NT_BUCKET_BYTES;
+}
+
 /// Finds and prefetches the key's bucket.
-NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows) {
+NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows, Way way) {
   if (unlikely(!pages->bucket_count)) return;
-  const uint64_t hash = hash_key(lookup->key, lookup->length, pages->seed);
-  prefetch(lookup->bucket = pages->buckets + ((hash >> 32) * pages->bucket_count >> 32) * NT_BUCKET_BYTES);
-  lookup->trail |= (uint8_t)hash ?: 1;
+  const uint64_t hash = hash_key(lookup->key, lookup->length, pages->seed, way.hash_blocks);
+  prefetch(lookup->bucket = bucket_of(pages, hash));
+  lookup->trail |= tag_of(hash);
   lookup->follows_hint = follows;
 }
 

@@ -163,4 +163,6 @@ static const test limit_tests[] = {
     TEST(many_databases_open_under_a_data_limit),        TEST(no_limit_kills_a_program_that_opens_databases),
     TEST(a_commit_syncs_itself_without_room_for_a_thread), {0}};
 
-const test *const test_lists[] = {limit_tests, NULL};
+extern const test reader_tests[];
+
+const test *const test_lists[] = {limit_tests, reader_tests, NULL};

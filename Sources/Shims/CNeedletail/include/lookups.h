@@ -5,12 +5,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct nt_finger;
+
 /// A published tree in the mapping; see `TreeView`.
 struct nt_pages {
   const void *_Nonnull base;
   uint64_t shift;
   long size;
-  /// NULL if reads do not verify pages.
+  /// See `VerifiedPages.bits`. NULL if reads do not verify pages. The root has been verified.
   const void *_Nullable verified;
   /// The common prefix of all keys, in the root.
   const void *_Nonnull prefix;
@@ -28,9 +30,14 @@ struct nt_pages {
   uint64_t bucket_count;
   /// The most keys that can have valid hints in those buckets.
   uint64_t key_count;
+  /// Without one, a lookup verifies no page, and a single get follows no hint.
+  struct nt_finger *_Nullable finger;
 };
 
 enum { NT_BUCKET_BYTES = 32 };
+
+/// No valid tree is deeper: with two children in each branch, it would have at least 2^24 leaves.
+enum { NT_DEPTH_LIMIT = 24 };
 
 /// The most keys in a batch: enough to keep the CPU's miss buffers full.
 enum { NT_BATCH = 16 };
@@ -43,12 +50,52 @@ struct nt_span {
 
 enum {
   NT_MISSING = -1,
-  /// The lookup met an unverified page or failed a check, and must be repeated on the checked path.
+  /// The lookup could not verify a page or failed a check, and must be repeated on the checked path.
   NT_UNUSUAL = -2,
   /// The value is in an overflow run, and `start` points to its reference.
   NT_OVERFLOW = -3,
   /// The lookup has not ended. The descent never returns this.
   NT_SEARCHING = -4,
+};
+
+/// A branch above a finger's leaf.
+struct nt_fork {
+  uint32_t page;
+  uint16_t child, prefix_length;
+  /// The hints of keys with a head from `low` to `low + width`, exclusive, record this choice as `distance` in `bits` bits.
+  uint64_t low, width;
+  uint32_t distance, bits;
+};
+
+enum { NT_FORKS = 6, NT_PENDING_HINTS = 8 };
+
+/// Where one reader's last lookup in a tree has ended: see fingers.h. A new one is zero but for the first two fields.
+struct nt_finger {
+  /// Verifies a branch's child. Returns false if the checked path must take over.
+  bool (*_Nullable verify)(const struct nt_pages *_Nonnull pages, const void *_Nonnull branch, long child);
+  void *_Nullable context;
+  /// The address of the reference to the last descent's leaf.
+  uintptr_t reference;
+  /// The finger is in use while `wait` is negative. Lookups near their predecessors count it down from `pause`.
+  int32_t wait, pause, credit;
+  /// The root above the leaf, or 0 if there is no leaf. The reader clears it for each new snapshot.
+  uint32_t root;
+  uint32_t leaf;
+  /// Entry i prefetches `share` bytes of the leaf `ahead`, from `first + i * share` on.
+  uint32_t ahead, first, share;
+  /// The leaf's entries, the last key's entry, and the expected distance to the next one.
+  int32_t count, entry, stride;
+  /// The forks' choices for the last key, as in `Lookup`.
+  uint32_t trail, used;
+  /// How many of the next gets do not count towards a region of hints. `verify` sets it.
+  uint8_t uncounted_gets;
+  /// The hints in a row that were found to exist, and a counter for sampling the next ones.
+  uint8_t known_hints, skipped_hints;
+  /// Hints whose buckets are on their way from memory, each below the high half of its key's hash.
+  uint8_t pending_index;
+  uint64_t pending[NT_PENDING_HINTS];
+  /// From the lowest branch upwards.
+  struct nt_fork forks[NT_FORKS];
 };
 
 /// A page on the way to a key, and the child or entry in it.

@@ -1,0 +1,69 @@
+// Verifies a page or a large value on its first read since the file was opened. `LeafChecks` says how much of a leaf.
+
+import CNeedletail
+
+extension PageSource {
+  @inline(never) func verify(_ root: TreeRoot, _ verified: VerifiedPages) throws(DatabaseError) {
+    try verify(root.page, level: Int(root.level), verified) { (page) in
+      let live = root.level == 0 ? UInt64(PageHeader(page).count) : BranchPage(page).totalCount
+      return live == root.live ? nil : .count
+    }
+  }
+
+  @inline(never)
+  func verify(child i: Int, of branch: BranchPage, level: Int, _ verified: VerifiedPages) throws(DatabaseError) {
+    prefetch(lines: 0..<16, of: address(branch.child(i)))
+    branch.prefetchFences(of: i, pageSize: pageSize)
+    try verify(branch.child(i), level: level, verified) { branch.fault(ofChild: i, $0, PageGeometry(known: pageSize)) }
+  }
+
+  /// `fault` checks the page against its parent.
+  @inline(never) private func verify(
+    _ id: PageID, level: Int, _ verified: VerifiedPages, _ fault: (UnsafeRawPointer) -> CorruptionReason?
+  ) throws(DatabaseError) {
+    if let residency {
+      return try residency.admit(PageSpan(first: id, count: 1), of: self) { (source) throws(DatabaseError) in
+        if let verified = source.verified, !verified.contains(id) {
+          try source.verify(id, level: level, verified, fault)
+        }
+      }
+    }
+    probe(id)
+    // Fetching the page from memory takes longer than all checks. So the checksum comes last, and the others run meanwhile.
+    let (page, header) = (address(id), PageHeader(address(id)))
+    prefetch(lines: 16..<40, of: page)
+    guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
+    let (geometry, checks) = (PageGeometry(known: pageSize), level == 0 ? verified.checks : .entries)
+    let own = checks == .page ? geometry.fault(inEndsOf: LeafPage(page)) : geometry.fault(in: page, level: level)
+    prefetch(lines: 40..<52, of: page)
+    let reason = own ?? fault(page)
+    prefetch(lines: 52..<64, of: page)
+    guard header.checksum(pageSize: pageSize) == header.crc else { throw .corrupt(page: id, reason: .checksum) }
+    // The pages that this process has written are already marked.
+    guard header.transaction <= verified.newest else { throw .corrupt(page: id, reason: .transaction) }
+    if let reason { throw .corrupt(page: id, reason: reason) }
+    verified.insert(id, passed: checks)
+  }
+
+  /// More lines at once would fill the CPU's miss buffers and stall.
+  @inline(__always) private func prefetch(lines: Range<Int>, of page: UnsafeRawPointer) {
+    if 64 &* lines.lowerBound < pageSize { for line in lines { nt_prefetch(page + 64 &* line) } }
+  }
+
+  @inline(never) func verify(
+    _ run: OverflowReference, pages: Int, of leaf: UnsafeRawPointer, _ verified: VerifiedPages
+  ) throws(DatabaseError) {
+    if let residency {
+      return try residency.admit(PageSpan(first: run.first, count: pages), of: self) { (source) throws(DatabaseError) in
+        _ = try source.storedValue(run, of: leaf, isRequested: true)
+      }
+    }
+    let page = address(run.first)
+    try check(PageHeader(page), of: run, in: leaf)
+    if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
+    guard PageHeader(page).isOverflowIntact, nt_crc32c(0, page + headerSize, Int(run.length)) == run.crc else {
+      throw .corrupt(page: run.first, reason: .checksum)
+    }
+    verified.insert(run.first)
+  }
+}
