@@ -26,7 +26,7 @@ LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|DeferredExportTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ReadAheadTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|DeferredExportTests
 SIM      = $(TESTED)/needletail-sim
 # These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
@@ -42,10 +42,11 @@ release-check: deps-test ## Run the long checks before a release, for hours (PAR
 mutants: build-tests ## Run the tests and the simulator against each seeded bug (MUTANTS="names": only those; MUTANTS=--all: full table)
 	.ci/mutants .build-test $(MUTANTS)
 
-# One build serves the address sanitizer and the fuzzers, which need its coverage counters.
+# One build serves the address sanitizer and the fuzzers, which need its coverage counters, also in the C lookups.
 build-asan: deps
 	$(BUILD_TESTS) --scratch-path .build-asan --sanitize=address \
-	  -Xswiftc -sanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table
+	  -Xswiftc -sanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table \
+	  -Xcc -fsanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table
 
 sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 

@@ -14,6 +14,7 @@ enum Targets {
     "fuzz-grpc": fuzzGRPC,
     "fuzz-grpc-client": fuzzGRPCClient,
     "fuzz-log": fuzzLog,
+    "fuzz-reads": fuzzReads,
     "fuzz-record": fuzzRecord,
     "fuzz-shm": fuzzSharedMemory,
     "fuzz-snapshot": fuzzSnapshot,

@@ -54,7 +54,7 @@ struct DatabaseUser {
       if wasSound, !report.isClean { fatalError("a sound database is no longer: \(report.problems)") }
     }
     answer { _ = try database.treeStatistics() }
-    guard let reader = try? database.makeReader() else { return }
+    guard let reader = try? database.makeReader(checks: .page) else { return }
     defer { reader.free() }
     let view = reader.pin()
     defer { reader.unpin() }
@@ -63,7 +63,7 @@ struct DatabaseUser {
       for forward in [true, false] { answer { try scan(view, forward) } }
       // The lookups learn hints, follow them, and then follow wrong ones. The second look begins with stale hints.
       for noise in [0, 0, hintNoise] {
-        scrambleHints(of: view, noise)
+        view.scrambleHints(noise)
         lookUp(view)
       }
     }
@@ -78,16 +78,6 @@ struct DatabaseUser {
       read(try cursor.key)
       read(try cursor.value)
       more = forward ? try cursor.next() : try cursor.previous()
-    }
-  }
-
-  /// Gives the tree its hints at once, and changes all their fields but the tags.
-  private func scrambleHints(of view: TreeView, _ noise: UInt32) {
-    let pages = view.pages(gets: 1 << 20)
-    guard let words = pages.buckets?.assumingMemoryBound(to: UInt32.self) else { return }
-    // A corrupt count of entries can ask for the whole table.
-    for i in 0..<min(Int(pages.bucket_count) * 8, 4096) where words[i] != 0 {
-      words[i] ^= (noise &* UInt32(i + 1)) & ~255
     }
   }
 

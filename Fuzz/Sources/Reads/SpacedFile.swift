@@ -1,0 +1,149 @@
+// A database whose leaves lie apart. The address sanitizer cannot see a page's end inside a mapping, but it can watch the gaps.
+
+import Glibc
+
+@testable import NeedletailBackend
+@testable import NeedletailSimulator
+
+struct SpacedFile: @unchecked Sendable {
+  static let names = [
+    "own root", "the first name that is too long for a root", "the second name that is too long for a root",
+  ]
+  /// Sorted. They have ties, and some are too long for a page.
+  static let keys = (0..<240).map { i -> [UInt8] in
+    i % 24 == 0 ? [UInt8](repeating: 0x2F, count: 110) + Moments.key(i) : i % 7 == 0 ? [UInt8(i)] : Moments.key(i)
+  }.sorted { $0.lexicographicallyPrecedes($1) }
+  static let intact = SpacedFile()
+
+  private static let (pageSize, firstLeaf, spacing) = (Moments.pageSize, 512, 8)
+
+  private(set) var store = SimulatedPageStore(capacity: 4 << 20)
+  private var leaves: [Int] = []
+  private var branches: [Int] = []
+  /// The offsets of the bytes that the overflow runs can hold.
+  private var runs: [Range<Int>] = []
+
+  private init() {
+    do { for root in try load() { spread(below: root) } } catch { preconditionFailure("no database: \(error)") }
+  }
+
+  /// Returns the roots.
+  private func load() throws -> [Int] {
+    let database = try Database(store: store, path: "fuzz", options: Moments.options)
+    defer { database.close() }
+    try database.update(.durable) { update in
+      for name in Self.names {
+        for (i, key) in Self.keys.enumerated() {
+          try update.put(key, [UInt8](repeating: UInt8(i), count: i % 25 == 0 ? 700 : i % 20), in: update.tree(name))
+        }
+      }
+    }
+    return database.readers.current.pointee.rootList.map { Int($0.page) }.filter { $0 != 0 }
+  }
+
+  /// Moves the leaves to free pages. Only a writer would notice.
+  private mutating func spread(below id: Int) {
+    let branch = BranchPage(page(id))
+    branches.append(id)
+    for i in 0...branch.count {
+      let (child, place) = (Int(branch.child(i)), Self.firstLeaf + leaves.count * Self.spacing)
+      precondition(child < Self.firstLeaf - 1 && (place + Self.spacing) * Self.pageSize <= store.size)
+      guard branch.level == 1 else {
+        spread(below: child)
+        continue
+      }
+      edit(place, copying: child) { MutablePageHeader($0).setID(PageID(place)) }
+      edit(id) { BranchEditor($0, pageSize: Self.pageSize).setChild(i, PageID(place)) }
+      leaves.append(place)
+      let leaf = LeafPage(page(place))
+      for run in (0..<leaf.count).compactMap({ leaf.overflow(at: leaf.recordOffset($0, count: leaf.count)) }) {
+        let start = Int(run.first) * Self.pageSize
+        runs.append(start + headerSize..<start + PageHeader(page(Int(run.first))).upper * Self.pageSize)
+      }
+    }
+  }
+
+  private func page(_ id: Int) -> UnsafeRawPointer { store.base + id * Self.pageSize }
+
+  private func edit(_ id: Int, copying source: Int? = nil, _ body: (UnsafeMutableRawPointer) -> Void) {
+    var bytes = store.bytes(at: (source ?? id) * Self.pageSize, count: Self.pageSize)
+    bytes.withUnsafeMutableBytes { bytes in
+      guard let page = bytes.baseAddress else { return }
+      body(page)
+      MutablePageHeader(page).seal(pageSize: Self.pageSize)
+    }
+    store.damage(bytes, at: id * Self.pageSize)
+  }
+
+  /// A copy with that many changed fields, and with valid checksums.
+  func forged(changes: Int, _ input: inout Input) -> SpacedFile {
+    var copy = self
+    copy.store = store.processCrash()
+    var id = leaves[0]
+    for _ in 0..<changes {
+      if input.bool() { id = input.pick(input.byte() < 240 ? leaves : branches) }
+      let offset = min(field(of: id, &input), Self.pageSize - 2)
+      let (old, small) = (copy.page(id).u16(offset), Int(input.byte()))
+      let value = input.pick([
+        small, Self.pageSize - small, old + small - 128, old ^ overflowFlag, Int(input.number(2)),
+      ])
+      copy.edit(id) { $0.setU16(offset, value) }
+    }
+    return copy
+  }
+
+  /// Any offset, or one in the header, or in an entry's head, slot, lengths or value.
+  private func field(of id: Int, _ input: inout Input) -> Int {
+    let (leaf, number) = (LeafPage(page(id)), Int(input.number(2)))
+    guard leaf.header.level == 0 else { return number % Self.pageSize }
+    let i = Int(input.byte()) % leaf.count
+    let record = leaf.recordOffset(i, count: leaf.count)
+    return input.pick([
+      number % Self.pageSize, number % headerSize, headerSize + 8 * i + number % 7,
+      LeafPage.slotOffset(i, count: leaf.count),
+      record, record + 2, record + 4 + leaf.tailLength(record) + number % 16,
+    ])
+  }
+
+  /// Whether the bytes lie inside one leaf or one overflow run.
+  func holds(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    guard let start = bytes.baseAddress.map({ $0 - store.base }) else { return false }
+    // An empty value may begin at its page's end.
+    let (id, end) = ((start - 1) / Self.pageSize, start + bytes.count)
+    return runs.contains { $0.lowerBound <= start && end <= $0.upperBound }
+      || PageHeader(page(id)).kind == PageHeader.kind(level: 0) && end <= (id + 1) * Self.pageSize
+  }
+
+  /// Without the sanitizer, this only runs `body`.
+  func watchingGaps(_ body: () -> Void) {
+    let referenced = referencedPages
+    for leaf in leaves {
+      for id in leaf + 1..<leaf + Self.spacing where !referenced.contains(id) { Self.poison?(page(id), Self.pageSize) }
+    }
+    body()
+    Self.unpoison?(store.base, Int(store.size))
+  }
+
+  private typealias Mark = @Sendable @convention(c) (UnsafeRawPointer, Int) -> Void
+  private static let poison = unsafeBitCast(dlsym(nil, "__asan_poison_memory_region"), to: Mark?.self)
+  private static let unpoison = unsafeBitCast(dlsym(nil, "__asan_unpoison_memory_region"), to: Mark?.self)
+
+  /// A forged reference may lead into a gap, whose page must then be read.
+  private var referencedPages: Set<Int> {
+    var found: Set<Int> = []
+    for leaf in leaves.map({ LeafPage(page($0)) }) where leaf.isWellFormed(pageSize: Self.pageSize) {
+      for i in 0..<leaf.count {
+        let record = leaf.recordOffset(i, count: leaf.count)
+        guard record <= Self.pageSize - 4, record + leaf.recordLength(record) <= Self.pageSize,
+          let run = leaf.overflow(at: record)
+        else { continue }
+        // The miss meter samples the pages of a run.
+        found.formUnion(Int(run.first)...Int(run.first) + Int(min(run.length, store.size)) / Self.pageSize + 1)
+      }
+    }
+    for branch in branches.map({ BranchPage(page($0)) }) where branch.isSearchable(pageSize: Self.pageSize) {
+      found.formUnion((0...branch.count).map { Int(branch.child($0)) })
+    }
+    return found
+  }
+}
