@@ -18,7 +18,7 @@ import Synchronization
 /// An ordered key-value store in one file, with any number of concurrent readers and one writer at a time.
 public final class Database: @unchecked Sendable {
   let path: String
-  let geometry: PageGeometry
+  package let geometry: PageGeometry
   let store: any PageStore
   /// Nil unless the store is a file on a disk.
   let cache: PageCache?

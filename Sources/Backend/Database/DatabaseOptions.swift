@@ -72,8 +72,8 @@ public struct DatabaseOptions: Sendable {
   /// Whether closing and process exit run a final checkpoint. A program with a write-ahead log turns this off, because
   /// it must not write after its log has failed.
   package var savesAtClose = true
-  /// For the one large database of a server: even a small file grows by whole huge pages, and under `ulimit -v` it
-  /// reserves half of the limit.
+  /// For the one large database of a server: even a small file grows by whole huge pages, under `ulimit -v` it
+  /// reserves half of the limit, and a `StoreWindow` bounds its resident size.
   package var reservesAhead = false
 
   /// Creates the default options.

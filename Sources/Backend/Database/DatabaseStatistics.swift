@@ -31,15 +31,18 @@ public struct DatabaseStatistics: Sendable, Equatable {
 package final class DatabaseSizes: Sendable {
   private let file = Atomic<UInt64>(0)
   private let live = Atomic<UInt64>(0)
+  private let reusable = Atomic<UInt64>(0)
 
   package var fileBytes: UInt64 { file.load(ordering: .relaxed) }
   /// Bytes of pages that hold live data.
   package var liveBytes: UInt64 { live.load(ordering: .relaxed) }
+  var reusableBytes: UInt64 { reusable.load(ordering: .relaxed) }
 
   /// Under the writer lock.
-  func note(fileBytes: UInt64, liveBytes: UInt64) {
-    file.store(fileBytes, ordering: .relaxed)
-    live.store(liveBytes, ordering: .relaxed)
+  @inline(__always) func note(_ statistics: DatabaseStatistics) {
+    file.store(statistics.fileBytes, ordering: .relaxed)
+    live.store(statistics.liveBytes, ordering: .relaxed)
+    reusable.store(statistics.reusableBytes, ordering: .relaxed)
   }
 }
 
@@ -71,7 +74,7 @@ extension Database {
     result.pendingBytes = min(memory[.pendingPages].relaxed << geometry.shift, result.fileBytes - result.liveBytes)
     // This includes the few meta and bitmap pages.
     result.reusableBytes = result.fileBytes - result.liveBytes - result.pendingBytes
-    sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
+    sizes.note(result)
   }
 
   /// Under the writer lock. `writer` is `inout` only because borrowing it from its class would copy it.
@@ -89,6 +92,6 @@ extension Database {
     if let exporter = writer.exporter, turns == nil || writer.turn.isHeld {
       exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)
     }
-    sizes.note(fileBytes: result.fileBytes, liveBytes: result.liveBytes)
+    sizes.note(result)
   }
 }

@@ -34,19 +34,31 @@ final class FileGrowth: @unchecked Sendable {
   /// Whether the last attempt to grow the file failed.
   @inline(__always) var isFull: Bool { hasFailed.load(ordering: .relaxed) }
 
+  /// The step on a disk that has no room for the usual one.
+  var leastStep: UInt64 { min(64 << geometry.shift, 2 << 20) }
+
   /// Grows the file by at least `count` pages, in steps of 2 MiB, and returns its new page count. A large file grows by
   /// a 32nd of its size, up to 8 MiB. A file below 2 MiB grows to a power of two, unless `reservesAhead` is set.
   func grow(by count: Int) throws(DatabaseError) -> Int {
-    let step: UInt64 = 2 << 20
-    let size = store.size
     let wanted = UInt64(count) << geometry.shift
     // Clearing 8 MiB takes milliseconds, during which a reader on the same CPU waits too.
-    let generous = store.growsInMemory ? wanted : max(wanted, min(size / 32, 8 << 20))
+    let generous = store.growsInMemory ? wanted : max(wanted, min(store.size / 32, 8 << 20))
+    let (least, preferred) = (size(adding: wanted, step: leastStep), size(adding: generous, step: 2 << 20))
+    do { return try grow(to: preferred, wanted: wanted) } catch .noSpace where least < preferred {
+      // A deletion may need the last megabyte of the disk.
+      return try grow(to: least, wanted: wanted)
+    }
+  }
+
+  private func size(adding bytes: UInt64, step: UInt64) -> UInt64 {
     // Each new group takes two of the new pages for its bitmaps.
-    let needed = size + generous + UInt64(4 * geometry.pageSize)
+    let needed = store.size + bytes + UInt64(4 * geometry.pageSize)
     let unit = min(step, max(store.initialSize, 1 << (UInt64.bitWidth - (needed - 1).leadingZeroBitCount)))
-    let newSize = (needed + unit - 1) / unit * unit
-    assert(newSize > size + wanted)
+    return (needed + unit - 1) / unit * unit
+  }
+
+  private func grow(to newSize: UInt64, wanted: UInt64) throws(DatabaseError) -> Int {
+    assert(newSize > store.size + wanted)
     let fits = newSize <= store.capacity && newSize >> geometry.shift <= UInt64(dirtyBit)
     if fits { try tables.cover(fileSize: newSize) }
     hasFailed.store(true, ordering: .relaxed)

@@ -35,6 +35,10 @@ enum Mutant: String, CaseIterable, Sendable {
   case cursorFollowsOthers
   case replacedValueKept
   case freedRunUnchecked
+  case movedRunFreed
+  case movedRunLeaked
+  case movedRunReborn
+  case failedMoveIgnored
   case abandonedValuesKept
   case editsUnchecked
   case scrubsWithoutPin

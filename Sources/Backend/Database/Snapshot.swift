@@ -136,6 +136,9 @@ package struct SnapshotView {
     return nil
   }
 
+  /// The entries of a tree. Unlike its view, this reads no page.
+  package func count(_ id: TreeID) -> UInt64 { Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)].live : 0 }
+
   /// Names of all trees, in the order of their ids; empty where one was dropped.
   package var treeNames: [String] { (0..<snapshot.pointee.treeCount).map { snapshot.pointee.labels[$0].name } }
 

@@ -62,12 +62,23 @@ extension WriteBatch {
   func freeOverflow(_ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool = false)
     throws(DatabaseError)
   {
-    let pages = try source.checkedPages(of: run)
     if !isRequested { requestHeader(of: run) }
+    let pages = try checkHeader(of: run, in: leaf)
+    if mutant(.movedRunReborn), PageHeader(source.start(ofRun: run.first)).tree != PageHeader(leaf).tree {
+      _ = retire(run.first, count: pages, born: PageHeader(leaf).transaction)
+      return
+    }
+    try free(run.first, count: pages)
+  }
+
+  /// Verifies the header of a run in the file, and returns the number of its pages.
+  @discardableResult
+  func checkHeader(of run: OverflowReference, in leaf: UnsafeRawPointer) throws(DatabaseError) -> Int {
+    let pages = try source.checkedPages(of: run)
     let header = PageHeader(source.start(ofRun: run.first))
     if !mutant(.freedRunUnchecked) { try source.check(header, of: run, in: leaf) }
     guard header.isOverflowIntact else { throw .corrupt(page: run.first, reason: .checksum) }
-    try free(run.first, count: pages)
+    return pages
   }
 
   /// Starts reading a run's first page. Only short runs count as misses, because warming would read all of a long one.

@@ -150,7 +150,8 @@ package struct PageDump {
   private mutating func describeOverflow() {
     let header = PageHeader(page)
     describeHeader(
-      "first of \(header.upper) pages that hold one value of tree \(header.tree)", checksum: header.overflowChecksum)
+      "first of \(header.upper) pages that hold one value, written by tree \(header.tree)",
+      checksum: header.overflowChecksum)
     line("  (the checksum covers the header; the value's stands in the leaf that refers to it)")
     line("  value        \(show(page + headerSize, pageSize - headerSize))")
   }

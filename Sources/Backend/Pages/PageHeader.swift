@@ -148,5 +148,22 @@ package struct PageGeometry: Sendable {
   @inline(__always) static func keyMax(pageSize: Int) -> Int { pageSize &>> 2 &- 24 }
 
   /// The bytes of a page that entries may use: all but the header.
-  var capacity: Int { pageSize - headerSize }
+  package var capacity: Int { pageSize - headerSize }
+
+  /// The pages of such an entry's overflow run, or 0 if its leaf holds the value.
+  @inline(__always) package func runPages(keyLength: Int, valueLength: Int) -> Int {
+    let (key, value) = storedLengths(keyLength, valueLength)
+    return leafEntryOverhead &+ key &+ value <= entryMax ? 0 : (headerSize &+ value &+ pageSize &- 1) &>> Int(shift)
+  }
+
+  /// What such an entry takes in a leaf that has no prefix.
+  package func leafBytes(keyLength: Int, valueLength: Int) -> Int {
+    let (key, value) = storedLengths(keyLength, valueLength)
+    return leafEntryOverhead + key + (leafEntryOverhead + key + value <= entryMax ? value : overflowReferenceSize)
+  }
+
+  /// The rest of a long key precedes the value: see `LongKeys`.
+  @inline(__always) private func storedLengths(_ key: Int, _ value: Int) -> (key: Int, value: Int) {
+    key <= keyMax ? (key, value) : (storedKeyMax, 4 &+ key &- keyMax &+ value)
+  }
 }

@@ -46,6 +46,12 @@ struct FileMapping {
     Self.total.subtract(capacity, ordering: .relaxed)
   }
 
+  /// The folio stays in the page cache, and stays dirty.
+  func dropPageTables(ofFolio number: Int) {
+    precondition(UInt64(number * Self.alignment) < capacity)
+    madvise(address + number * Self.alignment, Self.alignment, MADV_DONTNEED)
+  }
+
   /// The total size of this process's file mappings.
   private static let total = Atomic<UInt64>(0)
   /// While `total` stays below `plenty`, a database reserves its maximum size. After that it reserves `little`, or four

@@ -13,7 +13,7 @@ import Glibc
 import NeedletailThreads
 import Synchronization
 
-/// Unchecked Sendable: only the writer uses `size`, `dirty` and the mappings; readers get the file's extent
+/// Unchecked Sendable: only the writer uses `size`, `dirty`, `window` and the mappings; readers get the file's extent
 /// from their snapshot. Only the closing thread uses `isClosed`, and `extent` has a lock.
 final class FilePageStore: PageStore, @unchecked Sendable {
   var base: UnsafeRawPointer { UnsafeRawPointer(mapping.address) }
@@ -31,6 +31,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   @exclusivity(unchecked) private var oldMappings: [FileMapping] = []
   var hasOldMappings: Bool { !oldMappings.isEmpty }
   @exclusivity(unchecked) private var dirty: DirtyFolios
+  /// Nil in an embedded database, whose bulk writes need the whole mapping.
+  @exclusivity(unchecked) private var window: StoreWindow?
   private let dirtied = Atomic<UInt64>(0)
   var dirtiedBytes: UInt64 { dirtied.load(ordering: .relaxed) }
   private let syncs = Atomic<UInt64>(0)
@@ -169,6 +171,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       hugePages.setting != .never && !readOnly && fileSystem.overwritesInPlace && FileMapping.addressSpaceLimit == nil
       && Self.ensureBlocksAllocated(descriptor, takesTurns ? 0 : size)
     dirty = DirtyFolios(canConfirm: stores)
+    window = reservesAhead ? StoreWindow() : nil
     var wanted = max(reservation, size * 2)
     var share = FileMapping.share(of: wanted, size: size)
     if !reservesAhead, let limit = FileMapping.addressSpaceLimit {
@@ -247,7 +250,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size else {
         return try writeAll(group, at: offset)
       }
-      guard dirty.allowsStores(number) else {
+      guard dirty.allowsStores(number),
+        window?.admits(offset..<end, batchRuns: runs.count, fileSize: size, evict: stores.dropPageTables) != false
+      else {
         dirty.noteCall(number)
         return try writeAll(group, at: offset)
       }
@@ -502,6 +507,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     if let failure { throw failure }
     size = newSize
     cache?.resize(to: size)
+    if let stores { window?.removeAll(evict: stores.dropPageTables) }
   }
 
   func close() {

@@ -26,6 +26,8 @@ package protocol PageStore: AnyObject, Sendable {
   var size: UInt64 { get }
   /// The maximum size.
   var capacity: UInt64 { get }
+  /// The size that the disk allows now, up to `capacity`. Any thread may ask.
+  func attainableSize() -> UInt64
   /// The size of a new store: a power of two, at most 2 MiB. A store below 2 MiB grows to powers of two, of at least
   /// this size.
   var initialSize: UInt64 { get }
@@ -64,6 +66,7 @@ package protocol PageStore: AnyObject, Sendable {
 
 extension PageStore {
   package var initialSize: UInt64 { 2 << 20 }
+  package func attainableSize() -> UInt64 { capacity }
   package var growsInMemory: Bool { false }
   package var hasOldMappings: Bool { false }
   package func unmapOldMappings() {}

@@ -36,6 +36,18 @@ struct PublishedPages {
 
   func isLive(_ page: Int) -> Bool { page < pages && live[page >> 6] >> UInt64(page & 63) & 1 == 1 }
 
+  /// The number of runs of free pages, by their length.
+  func freeRuns() -> [Int: Int] {
+    var (counts, page) = ([Int: Int](), 0)
+    while page < pages {
+      let first = page
+      while page < pages, !isLive(page), !layout.isReserved(page) { page += 1 }
+      if page > first { counts[page - first, default: 0] += 1 }
+      page = page < pages && live[page >> 6] == .max ? (page | 63) + 1 : page + 1
+    }
+    return counts
+  }
+
   /// Takes a whole list, so that the bitmap's uniqueness is checked once and not for each page.
   @inline(__always) mutating func set<Runs: Collection>(
     _ runs: Runs, isLive: Bool, _ extent: (Runs.Element) -> (first: PageID, count: UInt32)

@@ -122,6 +122,14 @@ package struct TreeView {
     return UnsafeRawBufferPointer(start: branch.prefix, count: branch.prefixLength)
   }
 
+  /// Identifies the leaf in which `key` belongs. A long key gets a number of its own, as if it had a leaf to itself.
+  package func leaf(for key: UnsafeRawBufferPointer) throws(DatabaseError) -> UInt64 {
+    guard key.count <= source.keyMax else { return ~(try rank(key)) }
+    var path: UInt64 = 0
+    _ = try findChecked(key) { path = path &* 65_537 &+ UInt64($1) }
+    return path
+  }
+
   /// Number of entries whose key is smaller than `key`. O(log n): branches know their children's counts.
   package func rank(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UInt64 {
     key.count <= source.keyMax ? try storedRank(key) : try find(long: key).rank

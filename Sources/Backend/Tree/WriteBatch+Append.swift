@@ -36,6 +36,18 @@ extension WriteBatch {
     try putAndSaveAppendPosition(tree, key, value)
   }
 
+  /// The same for an entry in its stored form.
+  func putLast(_ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: StoredValue) throws(DatabaseError) {
+    if let position = descent.appendPosition, position.tree == tree,
+      append(at: position, key, value.bytes, isOverflow: value.isOverflow) == .done
+    {
+      return
+    }
+    try insert(tree, key, value)
+    changed()
+    if descent.isRightmost { descent.saveAppendPosition() }
+  }
+
   private func putAndSaveAppendPosition(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
   ) throws(DatabaseError) {
@@ -53,7 +65,7 @@ extension WriteBatch {
   }
 
   private func append(
-    at position: WritableLeaf, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer
+    at position: WritableLeaf, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, isOverflow: Bool = false
   ) -> Attempt {
     let leaf = LeafEditor(position.page, pageSize: geometry.pageSize)
     let prefix = leaf.view.prefixLength
@@ -75,7 +87,8 @@ extension WriteBatch {
       leaf.free >= leafEntryOverhead + tail + value.count
     else { return .isAfterLast }
     leaf.insert(
-      at: n, head: head, rest: rest, tail: bytes + (length - tail), value: StoredValue(bytes: value, isOverflow: false))
+      at: n, head: head, rest: rest, tail: bytes + (length - tail),
+      value: StoredValue(bytes: value, isOverflow: isOverflow))
     addLive(position.tree, +1, along: descent.appendPath, depth: Int(catalog.roots[Int(position.tree.raw)].level))
     descent.noteInsert(leaf: position.id, index: n)
     changed()
