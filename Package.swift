@@ -206,7 +206,8 @@ let package = Package(
       "needletail",
       dependencies: [
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit",
-        "NeedletailFrontend", "NeedletailMessages", "NeedletailNames", "NeedletailMember", "NeedletailServer",
+        "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
+        "NeedletailServer",
         "NeedletailServices", "NeedletailSnapshot", "NeedletailSubcommands", "NeedletailTLS", "NeedletailThreads",
         "NeedletailTransport", "NeedletailYAML", external("Logging", "swift-log"),
       ]),
@@ -214,7 +215,8 @@ let package = Package(
       "needletailctl",
       dependencies: [
         "CArguments", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
-        "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailMVCC", "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailThreads",
       ]),
 
     // What `make build` builds. SwiftPM accepts only one product or target at a time.
@@ -265,7 +267,10 @@ let package = Package(
     tests("WAL", dependencies: ["NeedletailWAL", "NeedletailSimulator", "TestSupport"]),
     tests(
       "MVCC",
-      dependencies: ["NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "TestSupport"]),
+      dependencies: [
+        "NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "NeedletailSimulator",
+        "TestSupport",
+      ]),
     tests(
       "Local",
       dependencies: [

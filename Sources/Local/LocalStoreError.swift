@@ -36,7 +36,7 @@ extension LocalStoreError: CustomStringConvertible {
     case .stalenessLimitInvalid:
       "the maximum staleness must be at least 2 seconds, because an idle replica probes its upstream once a second"
     case .unsupportedFormat(let found):
-      "the store has format \(found); this release supports format \(LocalView.format): upgrade Needletail"
+      "the store has format \(found); this release supports up to \(LocalView.formats.upperBound): upgrade Needletail"
     case .corrupt: "the store is corrupt: delete the replica's data directory, and it copies its upstream again"
     case .database(let error): error.description
     }

@@ -4,8 +4,8 @@ import NeedletailBackend
 
 /// Trivial, and valid while its snapshot is pinned.
 package struct LocalView {
-  /// The only format of the store that `StoredRecord` decodes.
-  package static var format: UInt64 { 1 }
+  /// The formats of the store that `StoredRecord` decodes.
+  package static var formats: ClosedRange<UInt64> { 1...2 }
   package static var formatWord: Int { 6 }
   package static var revisionWord: Int { 2 }
 
@@ -15,7 +15,7 @@ package struct LocalView {
 
   @inline(never) package init(_ snapshot: SnapshotView) throws(LocalStoreError) {
     let format = snapshot.word(Self.formatWord)
-    guard format == Self.format else { throw .unsupportedFormat(found: format) }
+    guard Self.formats ~= format else { throw .unsupportedFormat(found: format) }
     guard let current = try engine({ () throws(DatabaseError) in try snapshot.slice(named: "current") }) else {
       throw .corrupt
     }

@@ -1,4 +1,4 @@
-// Decodes a record of the tree `current`. docs/internals/format-mvcc.md has the layout, which is that of format 1.
+// Decodes a record of the tree `current`. docs/internals/format-mvcc.md has the layout, which formats 1 and 2 share.
 
 /// `value` points into the record.
 package struct StoredRecord {

@@ -24,9 +24,7 @@ package struct Comparison {
     let range = KeyRange(key: key, rangeEnd: rangeEnd)
     var seen = false
     if range.kind == .single {
-      if key.count <= store.keyLimit, let record = try state.current.find(key) {
-        return holds(for: try RecordFields(try Version(record: record).fields))
-      }
+      return try holds(forRecord: key.count <= store.keyLimit ? try state.current.find(key) : nil)
     } else if !range.isEmpty {
       var scan = LatestScan(state, range)
       var entry = ScanEntry()
@@ -37,7 +35,14 @@ package struct Comparison {
         seen = true
       }
     }
-    return seen || (target != .value && holds(for: .absent))
+    return seen ? true : try holds(forRecord: nil)
+  }
+
+  /// `record` is nil for a missing key.
+  func holds(forRecord record: UnsafeRawBufferPointer?) throws(MVCCError) -> Bool {
+    guard let record else { return target != .value && holds(for: .absent) }
+    return holds(
+      for: try RecordFields(UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])))
   }
 
   private func holds(for fields: RecordFields) -> Bool {

@@ -52,7 +52,7 @@ package struct ExpectedKeys {
 }
 
 extension StoreWriter {
-  /// A change copies the key's old value to the log, and adds or removes a tombstone.
+  /// A change reads the key's old record, and adds or removes a tombstone.
   package func request(_ keys: ExpectedKeys, _ batch: WriteBatch) {
     guard let current = try? batch.view(store.current), let graveyard = try? batch.view(store.graveyard) else { return }
     graveyard.request(keys.changed.map(\.key), valueBytes: 0)
@@ -88,9 +88,10 @@ extension StoreState {
     let records = keys[..<count].map { (key: $0, record: try? current.find($0)) }
     let deleted = records.filter { $0.record == nil }.map(\.key)
     graveyard.request(deleted, valueBytes: 0)
-    let live = records.compactMap { try? $0.record.map(Version.init(record:)) }
-    let dead = deleted.compactMap { try? graveyard.find($0).map(Version.init(tombstone:)) }
-    History(log).request(from: live + dead, at: end, valueBytes: valueBytes)
+    let live = records.compactMap { key, record in try? record.map { (key, try Version(record: $0)) } }
+    let dead = deleted.compactMap { key in try? graveyard.find(key).map { (key, try Version(tombstone: $0)) } }
+    var history = History(self)
+    history.request(from: live + dead, at: end, valueBytes: valueBytes)
     return count
   }
 }

@@ -25,7 +25,7 @@ package enum ExportedItem {
     case "log":
       let at = try LogKey.decode(name)
       guard at.main >= compacted else { return }
-      let row = try LogRow(value)
+      let row = try LogRow(name, value)
       if row.kind == .delete { try body(.deletion(key: row.key, at)) }
       // A version that the compacted revision both created and replaced is still the value of an event.
       guard let old = try row.replacedVersion(), !old.isTombstone, at.main > compacted || old.revision.main == compacted

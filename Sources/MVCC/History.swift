@@ -5,12 +5,13 @@ import NeedletailBytes
 
 struct History {
   private let log: TreeView
+  private let format: StoreFormat
+  /// Whether the last row was a link, which the next one then probably is.
+  private var expectsLink = false
   /// Log rows read so far. Tests check it against the bound that the links guarantee.
   private(set) var hops = 0
 
-  init(_ log: TreeView) {
-    self.log = log
-  }
+  init(_ state: StoreState) { (log, format) = (state.log, state.format) }
 
   /// The version of `key` that a read at `revision` sees, or nil if the key did not exist. Reads O(4 · log₄ versions)
   /// log rows. The caller must have checked that `revision` is not compacted. Every link that is followed points above
@@ -42,16 +43,45 @@ struct History {
     let target = Self.row(before: version, at: revision)
     guard target <= version.revision else { throw .corrupt("a link points forward from \(version.revision)") }
     hops += 1
-    let bytes = try LogKey(target).withBytes { (name) throws(MVCCError) in try log.find(name) }
-    guard let bytes else { throw .corrupt("no log row at \(target.main).\(target.sub)") }
-    let row = try LogRow(bytes)
-    guard compareBytes(row.key, key) == 0 else {
-      throw .corrupt("the log row at \(target.main).\(target.sub) belongs to another key")
-    }
-    let older = try row.replacedVersion()
+    let older = try replaced(at: target, of: key, seenFrom: version)
     // Each step must reach a strictly older version, so that corrupt links cannot cause an infinite loop.
     if let older, older.revision >= target { throw .corrupt("a version at \(target.main) that is not older") }
     return older
+  }
+
+  /// The version that a change of `key` replaced. `version` is the result of that change, or a later one.
+  ///
+  /// The row has one of three names. Gets of them, the likeliest first, are cheaper than a seek.
+  mutating func replaced(at change: Revision, of key: UnsafeRawBufferPointer, seenFrom version: Version)
+    throws(MVCCError) -> Version?
+  {
+    let kind = version.isTombstone && version.revision == change ? LogRow.Kind.delete : .put
+    let isLikely = format == .links && (version.isTombstone ? expectsLink : Self.isLargeUpdate(version))
+    if isLikely, let record = try link(change, kind, key) { return try Version(record: record) }
+    if let bytes = try LogKey(change).withBytes({ (name) throws(MVCCError) in try log.find(name) }) {
+      let row = try LogRow(copy: bytes)
+      guard compareBytes(row.key, key) == 0 else {
+        throw .corrupt("the log row at \(change.main).\(change.sub) belongs to another key")
+      }
+      if row.replaced == .record { expectsLink = false }
+      return try row.replacedVersion()
+    }
+    if !isLikely, let record = try link(change, kind, key) { return try Version(record: record) }
+    if let record = try link(change, .delete, key) { return try Version(record: record) }
+    throw .corrupt("no log row at \(change.main).\(change.sub)")
+  }
+
+  /// A value tends to keep its size, and a new key has replaced no record. A wrong guess only costs a get.
+  @inline(__always) private static func isLargeUpdate(_ version: Version) -> Bool {
+    version.fields.count > 1400 && RecordFields.isUpdate(version.fields, at: version.revision.main)
+  }
+
+  private mutating func link(_ change: Revision, _ kind: LogRow.Kind, _ key: UnsafeRawBufferPointer) throws(MVCCError)
+    -> UnsafeRawBufferPointer?
+  {
+    let record = try LogRow.withLinkName(change, kind, key) { (name) throws(MVCCError) in try log.find(name) }
+    if record != nil { expectsLink = true }
+    return record
   }
 
   @inline(__always) private static func row(before version: Version, at revision: UInt64) -> Revision {
@@ -62,22 +92,26 @@ struct History {
   }
 
   /// Takes the searches from several versions one step at a time, so that their disk reads overlap.
-  func request(from newest: [Version], at revision: UInt64, valueBytes: Int) {
-    var (versions, names) = (newest, OutBuffer())
-    defer { names.free() }
-    while case let rows = versions.filter({ $0.revision.main > revision }).map({ Self.row(before: $0, at: revision) }),
-      !rows.isEmpty
-    {
-      names.removeAll()
-      for row in rows { try? LogKey(row).withBytes { names.append($0) } }
-      let keys = rows.indices.map {
-        UnsafeRawBufferPointer(rebasing: names.bytes[($0 * LogKey.size)...].prefix(LogKey.size))
+  mutating func request(
+    from newest: [(key: UnsafeRawBufferPointer, version: Version)], at revision: UInt64, valueBytes: Int
+  ) {
+    let kinds: [LogRow.Kind] = format == .links ? [.put, .delete] : []
+    var searches = newest
+    while case let open = searches.filter({ $0.version.revision.main > revision }), !open.isEmpty {
+      var copies = KeyCopies()
+      var names: [UnsafeRawBufferPointer] = []
+      for (key, version) in open {
+        let row = Self.row(before: version, at: revision)
+        try? LogKey(row).withBytes { names.append(copies.keep($0)) }
+        // No page size has links with longer keys.
+        let start = UnsafeRawBufferPointer(rebasing: key.prefix(16 << 10))
+        for kind in kinds { LogRow.withLinkName(row, kind, start) { names.append(copies.keep($0)) } }
       }
-      versions = (0..<log.request(keys, valueBytes: valueBytes)).compactMap { i in
-        let older = try? log.find(keys[i]).flatMap { try LogRow($0).replacedVersion() }
-        // Corrupt links must not cause an infinite loop.
-        return older.flatMap { $0.revision < rows[i] && Self.row(before: $0, at: revision) < rows[i] ? $0 : nil }
+      searches = open.prefix(log.request(names, valueBytes: valueBytes) / (1 + kinds.count)).compactMap {
+        key, version in
+        (try? older(than: version, of: key, at: revision)).map { (key, $0) }
       }
+      extendLifetime(copies)
     }
   }
 }
@@ -87,15 +121,8 @@ extension Store {
   package func historicalGet(
     _ view: SnapshotView, key: UnsafeRawBufferPointer, revision: UInt64, hops: inout Int
   ) throws(MVCCError) -> RecordFields? {
-    let newest: Version
-    if let record = try view.tree(current).find(key) {
-      newest = try Version(record: record)
-    } else if let tombstone = try view.tree(graveyard).find(key) {
-      newest = try Version(tombstone: tombstone)
-    } else {
-      return nil
-    }
-    var history = History(view.tree(log))
+    guard let newest = try state(view).last(key, at: .max) else { return nil }
+    var history = History(state(view))
     let version = try history.version(of: key, from: newest, at: revision)
     hops = history.hops
     guard let version else { return nil }

@@ -39,9 +39,6 @@ extension Store {
 
 /// A resumable count at a past revision.
 struct HistoricalCounter: ~Copyable {
-  /// With more changes than this, growing the hash table of their keys takes too long.
-  private static let changesMax: UInt64 = 1 << 17
-
   private let reader: RangeReader
   private var scan: HistoricalScan
   private var scanned: UInt64 = 0
@@ -49,9 +46,8 @@ struct HistoricalCounter: ~Copyable {
   private var changes: Cursor
   private var isCorrecting = false
   private var hasChange = false
-  private var existedAtFirst: UInt64 = 0
-  private var existsAtLast: [PinnedKey: Bool] = [:]
-  private var existNow: UInt64 = 0
+  /// The keys that those changes have deleted, less those that they have created. It wraps around.
+  private var correction: UInt64 = 0
 
   init(_ reader: RangeReader) throws(MVCCError) {
     self.reader = reader
@@ -65,7 +61,7 @@ struct HistoricalCounter: ~Copyable {
     let log = reader.state.log
     let first = Revision(main: reader.revision + 1, sub: 0)
     let since = log.count &- (try LogKey(first).withBytes { (name) throws(MVCCError) in try log.position(of: name) })
-    guard since < keys, since <= HistoricalCounter.changesMax else { return }
+    guard since < keys else { return }
     isCorrecting = true
     hasChange = try LogKey(first).withBytes { (name) throws(MVCCError) in try changes.move(to: name) }
   }
@@ -78,24 +74,20 @@ struct HistoricalCounter: ~Copyable {
     return scanned
   }
 
-  /// Takes the current count, adds the changed keys that existed before their first change since the revision, and
-  /// subtracts those that exist after their last change.
+  /// Takes the current count, and undoes each change since the revision.
   private mutating func countByCorrection() throws(MVCCError) -> UInt64 {
     while hasChange {
       try reader.state.budget.take()
       try correct()
     }
-    return try reader.entries(of: reader.state.current) &+ existedAtFirst &- existNow
+    return try reader.entries(of: reader.state.current) &+ correction
   }
 
   private mutating func correct() throws(MVCCError) {
-    let row = try LogRow(try changes.pair.record)
+    let row = try changes.change(named: try changes.name)
     if reader.range.contains(row.key) {
-      let key = PinnedKey(bytes: row.key)
-      let existed = existsAtLast.updateValue(row.kind == .put, forKey: key)
-      if existed == nil, row.replaced == .record { existedAtFirst += 1 }
-      if existed == true { existNow -= 1 }
-      if row.kind == .put { existNow += 1 }
+      if row.replaced == .record { correction &+= 1 }
+      if row.kind == .put { correction &-= 1 }
     }
     hasChange = try changes.step()
   }

@@ -30,6 +30,13 @@ private struct RangeEnd {
     inside &-= 1
     return true
   }
+
+  /// Replaces `admits` if the next entry is known to be inside the range.
+  @inline(__always) mutating func takeKnown() -> Bool {
+    guard inside > 0 else { return false }
+    inside &-= 1
+    return true
+  }
 }
 
 /// Scans a range at the latest revision, directly from `current`.
@@ -120,7 +127,7 @@ struct HistoricalScan: ~Copyable, RangeScan {
   /// budget of a command.
   private let uncounted: UInt64
   /// The flat cost, in records, of reading an older version, regardless of the log rows it takes.
-  private static let historyCost = 8
+  static let historyCost = 8
 
   init(_ reader: RangeReader, descends: Bool, entriesMax: Int = .max) {
     living = reader.state.current.cursor()
@@ -128,7 +135,7 @@ struct HistoricalScan: ~Copyable, RangeScan {
     range = reader.range
     revision = reader.revision
     (self.descends, self.entriesMax) = (descends, entriesMax)
-    history = History(reader.state.log)
+    history = History(reader.state)
     budget = reader.state.budget
     uncounted = reader.state.isBatch ? reader.state.compacted : 0
   }
@@ -136,7 +143,12 @@ struct HistoricalScan: ~Copyable, RangeScan {
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
     while true {
       try budget.take()
-      guard try advance() else { return false }
+      if position == .living, deletedKey == nil, liveEnd.takeKnown() {
+        // The usual step has nothing to merge or compare, so it does not assemble the key twice.
+        guard try living.step() else { return false }
+      } else {
+        guard try advance() else { return false }
+      }
       let isLive = position == .living
       let (key, record) = isLive ? try living.pair : try dead.pair
       entry.key = key

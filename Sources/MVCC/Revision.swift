@@ -17,7 +17,7 @@ package struct Revision: Equatable, Comparable, Sendable {
   }
 }
 
-/// The 12 bytes of a `log` key: big-endian, so that the tree's byte order is the order of revisions.
+/// The first 12 bytes of a `log` key: big-endian, so that the tree's byte order is the order of revisions.
 struct LogKey {
   static let size = 12
 
@@ -29,18 +29,22 @@ struct LogKey {
     low = revision.sub.bigEndian
   }
 
+  @inline(__always) func write(to bytes: UnsafeMutableRawBufferPointer) {
+    bytes.storeBytes(of: high, toByteOffset: 0, as: UInt64.self)
+    bytes.storeBytes(of: low, toByteOffset: 8, as: UInt32.self)
+  }
+
   @inline(__always)
   func withBytes<R>(_ body: (UnsafeRawBufferPointer) throws(MVCCError) -> R) throws(MVCCError) -> R {
     var storage: (UInt64, UInt64) = (0, 0)
     return try withUnsafeMutableBytes(of: &storage) { (p) throws(MVCCError) -> R in
-      p.storeBytes(of: high, toByteOffset: 0, as: UInt64.self)
-      p.storeBytes(of: low, toByteOffset: 8, as: UInt32.self)
+      write(to: p)
       return try body(UnsafeRawBufferPointer(rebasing: p[..<LogKey.size]))
     }
   }
 
   static func decode(_ bytes: UnsafeRawBufferPointer) throws(MVCCError) -> Revision {
-    guard bytes.count == size else { throw .corrupt("invalid log key of \(bytes.count) bytes") }
+    guard bytes.count >= size else { throw .corrupt("invalid log key of \(bytes.count) bytes") }
     return Revision(
       main: UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 0, as: UInt64.self)),
       sub: UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt32.self)))

@@ -21,7 +21,7 @@ package struct EventWindow: Sendable {
 
 extension Store {
   /// The oldest revision at which a watch can start. That is the compacted one, unless it is the revision of a replica's
-  /// base copy, which has no events.
+  /// base copy, which has no events. A replica's rows are never links.
   package func oldestEvents(_ view: SnapshotView) -> UInt64 {
     let compacted = view.word(StoreWord.compactedRevision)
     guard isReplica, compacted > Store.firstRevision, !mutant(.baseCopyHasEvents) else { return compacted }
@@ -31,8 +31,8 @@ extension Store {
     return row == nil ? compacted + 1 : compacted
   }
 
-  /// Calls `body`, in order, with each change in (after, result] to a key that `wants` accepts. All bytes are valid
-  /// while the view is pinned. The result is the view's revision if the window's limits allow. It is `after` if there
+  /// Calls `body`, in order, with each change in (after, result] to a key that `wants` accepts. An event is valid
+  /// during its call. The result is the view's revision if the window's limits allow. It is `after` if there
   /// is nothing newer or the next revision is too large. O(log n + rows + changes · log versions).
   ///
   /// Throws `compacted` if a change after `after` may have been removed. Changes at the compacted revision still exist,
@@ -46,7 +46,7 @@ extension Store {
     guard after + 1 >= oldestEvents(view) else { throw .compacted }
     var reader = EventReader(self, state)
     var end = try reader.gather(after: after, window, wants)
-    if state.current.isCold || database.expectsMisses {
+    if reader.expectsMisses {
       end = reader.request(through: end, valueBytes: window.bytesMax)
     }
     try reader.resolve(at: end)
@@ -55,21 +55,28 @@ extension Store {
 }
 
 /// Assembles the events of one window.
-private struct EventReader {
+private struct EventReader: ~Copyable {
   private struct Change {
     var event: ChangeEvent
     /// The replaced version, from the log row.
     var replaced: Version?
+    /// The index of the key's preceding change.
+    var earlier: Int?
   }
 
   private let store: Store
   private let state: StoreState
   private var changes: [Change] = []
+  private var linkKeys = KeyCopies()
+  /// The new keys so far, and the size of a recent one.
+  private var created = (count: 0, bytes: 0)
 
   init(_ store: Store, _ state: StoreState) {
     self.store = store
     self.state = state
   }
+
+  var expectsMisses: Bool { state.current.isCold || store.database.expectsMisses }
 
   /// Collects the matching rows after `after`. Returns the last revision that was collected completely.
   mutating func gather(
@@ -79,27 +86,32 @@ private struct EventReader {
     var isValid = try LogKey(Revision(main: after + 1, sub: 0)).withBytes { (name) throws(MVCCError) in
       try cursor.move(to: name)
     }
-    var (rows, coldBytes) = (0, 0)
+    var (rows, bytes) = (0, 0)
     var reached = after
     var (revisionBytes, revisionStart) = (0, 0)
     while isValid {
-      let revision = try LogKey.decode(try cursor.name)
+      let name = try cursor.name
+      let revision = try LogKey.decode(name)
       guard revision.main <= state.revision else { throw .corrupt("a log row beyond revision \(state.revision)") }
       if revision.main != reached {
         // All revisions up to `reached` are complete, so the window may end here.
-        let isFull = rows >= window.rowsMax || changes.count >= window.changesMax || coldBytes >= window.bytesMax
+        let isFull = rows >= window.rowsMax || changes.count >= window.changesMax || bytes >= window.bytesMax
         if isFull, reached > after { return reached }
         // Revisions that changed nothing have no rows.
         reached = revision.main
         (revisionBytes, revisionStart) = (0, changes.count)
       }
-      let row = try LogRow(try cursor.pair.record)
+      var row = try cursor.change(named: name)
       if wants(row.key) {
+        if row.isLink {
+          row = try cursor.row
+          row.key = linkKeys.keep(row.key)
+        }
         let event = ChangeEvent(revision: revision, isDelete: row.kind == .delete, key: row.key)
         let replaced = try row.replacedVersion()
         changes.append(Change(event: event, replaced: replaced))
         revisionBytes += MemoryLayout<Change>.stride + row.key.count + (replaced?.fields.count ?? 0)
-        if cursor.isCold { coldBytes += replaced?.fields.count ?? 0 }
+        bytes += try expectedBytes(of: row, replacing: replaced)
         if revisionBytes > window.revisionBytesMax {
           changes.removeSubrange(revisionStart...)
           return reached - 1
@@ -109,6 +121,17 @@ private struct EventReader {
       isValid = try cursor.step()
     }
     return state.revision
+  }
+
+  /// Estimates what `give` will count, so that few changes are resolved in vain. A value tends to keep its size, and new
+  /// keys are sampled unless that could wait for the disk.
+  private mutating func expectedBytes(of row: LogRow, replacing replaced: Version?) throws(MVCCError) -> Int {
+    if let replaced, !replaced.isTombstone { return row.key.count + (row.kind == .put ? 2 : 1) * replaced.fields.count }
+    if created.count % 16 == 0, !expectsMisses {
+      created.bytes = min(try state.current.find(row.key)?.count ?? 0, 16 << 10)
+    }
+    created.count += 1
+    return row.key.count + created.bytes
   }
 
   /// Starts the disk reads of `resolve`. Returns a lower end if large values fill the window, so that the others are not
@@ -124,35 +147,28 @@ private struct EventReader {
   /// Finds each put's fields and each change's previous pair. `end` is the window's last revision.
   mutating func resolve(at end: UInt64) throws(MVCCError) {
     // Backward pass: a change wrote the version that the key's next change replaced.
-    var made: [PinnedKey: Version?] = [:]
+    var nextChanges = [PinnedKey: Int](minimumCapacity: changes.count)
     for i in changes.indices.reversed() {
       let key = PinnedKey(bytes: changes[i].event.key)
+      let next = nextChanges.updateValue(i, forKey: key)
       if !changes[i].event.isDelete {
-        let version: Version?
-        if let next = made[key] { version = next } else { version = try state.last(key.bytes, at: end) }
+        let version = if let next { changes[next].replaced } else { try state.last(key.bytes, at: end) }
         guard let version, !version.isTombstone, version.revision == changes[i].event.revision else {
           let revision = changes[i].event.revision
           throw .corrupt("the log row at \(revision.main).\(revision.sub) belongs to no version")
         }
         changes[i].event.fields = version.fields
       }
-      made[key] = .some(changes[i].replaced)
+      if let next { changes[next].earlier = i }
     }
     // Forward pass: if a change replaced a version from its own revision, report the pair from before that revision.
-    var earlier: [PinnedKey: UnsafeRawBufferPointer?] = [:]
-    var main: UInt64 = 0
     for i in changes.indices {
-      let event = changes[i].event
-      if event.revision.main != main {
-        earlier.removeAll(keepingCapacity: true)
-        main = event.revision.main
-      }
+      let main = changes[i].event.revision.main
       // The revision before the compacted one is not readable.
       guard main > state.compacted, let replaced = changes[i].replaced, !replaced.isTombstone else { continue }
-      let key = PinnedKey(bytes: event.key)
-      let previous = replaced.revision.main == main ? earlier[key] ?? nil : replaced.fields
-      changes[i].event.previous = previous
-      earlier[key] = .some(previous)
+      var first = i
+      while let earlier = changes[first].earlier, changes[earlier].event.revision.main == main { first = earlier }
+      changes[i].event.previous = replaced.revision.main == main ? changes[first].event.previous : replaced.fields
     }
   }
 
@@ -185,7 +201,7 @@ extension StoreState {
       return nil
     }
     guard end < revision else { return newest }
-    var history = History(log)
+    var history = History(self)
     return try history.lastChange(of: key, from: newest, at: end)
   }
 }

@@ -128,7 +128,7 @@ extension Store {
       guard question.goesOn() else { return false }
       let at = try LogKey.decode(try cursor.name)
       guard at.main <= revision else { break }
-      let row = try LogRow(try cursor.record)
+      let row = try cursor.row
       hasher.add(row.kind.rawValue)
       hasher.add(at.main)
       hasher.add(at.sub)

@@ -24,7 +24,7 @@ package final class PinnedSnapshot: @unchecked Sendable {
 extension Store {
   /// Calls `body`, in order, with each change of revision `main` from sub-revision `first` on to a key that `wants`
   /// accepts. Stops when `body` returns false or after `rowsMax` rows. Returns the sub-revision to resume from, or nil
-  /// at the end. All bytes are valid while the view is pinned.
+  /// at the end. An event is valid during its call.
   package func changes(
     _ view: SnapshotView, of main: UInt64, from first: UInt32, rowsMax: Int, wants: (UnsafeRawBufferPointer) -> Bool,
     _ body: (ChangeEvent) -> Bool
@@ -38,12 +38,13 @@ extension Store {
     var (rows, requested) = (0, 0)
     var goesOn = true
     while isValid {
-      let revision = try LogKey.decode(try cursor.name)
+      let name = try cursor.name
+      let revision = try LogKey.decode(name)
       guard revision.main == main else { return nil }
       guard goesOn, rows < rowsMax else { return revision.sub }
       if cursor.isCold, rows >= requested { requested = rows + (try state.requestEvents(from: revision, wants)) }
-      let row = try LogRow(try cursor.pair.record)
-      if wants(row.key) { goesOn = body(try state.event(of: row, at: revision)) }
+      let row = try cursor.change(named: name)
+      if wants(row.key) { goesOn = body(try state.event(of: row.isLink ? try cursor.row : row, at: revision)) }
       rows += 1
       isValid = try cursor.step()
     }
@@ -59,12 +60,14 @@ extension StoreState {
     var cursor = log.cursor()
     var isValid = try LogKey(first).withBytes { (name) throws(MVCCError) in try cursor.move(to: name) }
     var (rows, bytes, keys) = (0, 0, [UnsafeRawBufferPointer]())
+    var linkKeys = KeyCopies()
     while isValid, rows < 256, bytes < MemoryLimit.loadBytes, try LogKey.decode(try cursor.name).main == first.main {
-      let record = try cursor.pair.record
-      if case let row = try LogRow(record), row.kind == .put, wants(row.key) { keys.append(row.key) }
-      (rows, bytes, isValid) = (rows + 1, bytes + record.count, try cursor.step())
+      let row = try cursor.change(named: try cursor.name)
+      if row.kind == .put, wants(row.key) { keys.append(row.isLink ? linkKeys.keep(row.key) : row.key) }
+      (rows, bytes, isValid) = (rows + 1, bytes + row.key.count + row.rest.count, try cursor.step())
     }
     _ = requestVersions(of: keys, at: first.main, valueBytes: MemoryLimit.loadBytes)
+    extendLifetime(linkKeys)
     return rows
   }
 
@@ -75,7 +78,7 @@ extension StoreState {
     guard revision.main > compacted, let replaced = try row.replacedVersion(), !replaced.isTombstone else {
       return event
     }
-    var history = History(log)
+    var history = History(self)
     event.previous = try history.version(of: row.key, from: replaced, at: revision.main - 1)?.fields
     return event
   }
@@ -85,8 +88,8 @@ extension StoreState {
     var version = try last(key, at: revision.main)
     if version == nil { version = try replacedLater(key, after: revision) }
     while let newer = version, newer.revision > revision {
-      let row = try LogKey(newer.revision).withBytes { (name) throws(MVCCError) in try log.find(name) }
-      version = try row.map { (bytes) throws(MVCCError) in try LogRow(bytes) }?.replacedVersion()
+      var history = History(self)
+      version = try history.replaced(at: newer.revision, of: key, seenFrom: newer)
       if let version, version.revision >= newer.revision {
         throw .corrupt("a version at \(newer.revision) that is not older")
       }
@@ -103,8 +106,8 @@ extension StoreState {
     var cursor = log.cursor()
     guard try LogKey(revision).withBytes({ (name) throws(MVCCError) in try cursor.move(to: name) }) else { return nil }
     while try cursor.step(), try LogKey.decode(try cursor.name).main == revision.main {
-      let row = try LogRow(try cursor.record)
-      if compareBytes(row.key, key) == 0 { return try row.replacedVersion() }
+      let row = try cursor.change(named: try cursor.name)
+      if compareBytes(row.key, key) == 0 { return try cursor.row.replacedVersion() }
     }
     return nil
   }

@@ -45,8 +45,9 @@ extension Store {
     }
   }
 
+  /// Appends the ResponseOp of a plain get.
   @inline(__always)
-  private func appendPart(
+  func appendPart(
     _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, _ revision: UInt64, to out: inout OutBuffer
   ) throws(MVCCError) {
     var size = 3 &+ varintSize(revision)

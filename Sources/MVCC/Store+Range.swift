@@ -73,6 +73,8 @@ extension Store {
       appendCount(try reader.count(), to: &out)
     } else if query.target != .key {
       try reader.sorted(query, into: &out)
+    } else if range.kind == .single, !reader.isLatest, !state.isBatch, !query.hasFilters {
+      try reader.pastGet(query, into: &out)
     } else {
       try reader.inOrder(query, into: &out)
     }
@@ -110,6 +112,19 @@ struct RangeReader {
   let bound: Int
 
   var isLatest: Bool { revision == state.revision }
+
+  /// One key at a past revision, by gets instead of two cursors. Commands scan, because their budgets must not change.
+  func pastGet(_ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {
+    try state.budget.take()
+    guard let newest = try state.last(query.key, at: state.revision) else { return }
+    if newest.revision.main > revision { state.budget.spend(HistoricalScan.historyCost) }
+    var history = History(state)
+    guard let version = try history.version(of: query.key, from: newest, at: revision) else { return }
+    let mark = out.count
+    try appendEntry(query.key, version.fields, keysOnly: query.keysOnly, to: &out)
+    guard out.count - mark <= bound else { throw .responseTooLarge(limit: bound) }
+    appendCount(1, to: &out)
+  }
 
   /// Scans in ascending or descending key order, applying the filters and the limit. One pass writes the response.
   func inOrder(_ query: RangeQuery, into out: inout OutBuffer) throws(MVCCError) {

@@ -31,11 +31,12 @@ package struct StoreIdentity: Equatable, Sendable {
 
 /// Immutable once opened: any thread may read through it with a view of its own. Edits go through `StoreWriter`.
 package final class Store: Sendable {
-  package static let format: UInt64 = 1
   /// As in etcd, a new store is at revision 1, and the first change gets revision 2.
   package static let firstRevision: UInt64 = 1
 
   package let database: Database
+  package let geometry: PageGeometry
+  package let format: StoreFormat
   package let identity: StoreIdentity
   /// The store is a copy of an upstream's. Its applied index is its revision, or 0 before the first base copy.
   package let isReplica: Bool
@@ -71,13 +72,14 @@ package final class Store: Sendable {
   private typealias Trees = (TreeID, TreeID, TreeID, TreeID, TreeID)
 
   private init(
-    database: Database, identity: StoreIdentity, trees: Trees, responseLimit: Int, inlineLimit: Int, sortLimit: Int,
+    database: Database, identity: StoreIdentity, format: StoreFormat, trees: Trees, responseLimit: Int,
+    inlineLimit: Int, sortLimit: Int,
     reads: ReadLimits, isReplica: Bool
   ) {
     (self.reads, self.isReplica) = (reads, isReplica)
     sortBudget = SortBudget(bytesMax: sortLimit)
     applyingSortBudget = SortBudget(bytesMax: sortLimit)
-    self.database = database
+    (self.database, geometry, self.format) = (database, database.geometry, format)
     self.identity = identity
     (current, graveyard, log, lease, meta) = trees
     self.responseLimit = responseLimit
@@ -85,42 +87,54 @@ package final class Store: Sendable {
     header = ResponseHeaderEncoder(identity)
   }
 
-  /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another format or identity.
+  /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another identity or an unknown format.
+  /// An older format is raised to `format`, which changes only a word. A newer one stays.
   package static func open(
-    _ database: Database, identity: StoreIdentity, responseLimit: Int = 1 << 30, inlineLimit: Int = .max,
+    _ database: Database, identity: StoreIdentity, format least: StoreFormat = .copies, responseLimit: Int = 1 << 30,
+    inlineLimit: Int = .max,
     sortLimit: Int = Store.defaultSortLimit, reads: ReadLimits = ReadLimits(), isReplica: Bool = false
   ) throws(MVCCError) -> Store {
-    let trees: Trees
+    let (format, trees): (StoreFormat, Trees)
     do {
-      trees = try existing(database, identity) ?? make(database, identity)
+      (format, trees) = try existing(database, identity, least) ?? make(database, identity, least)
     } catch {
       throw MVCCError(error, context: "opening")
     }
     return Store(
-      database: database, identity: identity, trees: trees, responseLimit: responseLimit, inlineLimit: inlineLimit,
+      database: database, identity: identity, format: format, trees: trees, responseLimit: responseLimit,
+      inlineLimit: inlineLimit,
       sortLimit: sortLimit, reads: reads, isReplica: isReplica)
+  }
+
+  /// Whether the row that replaces this record is a link.
+  @inline(__always) func links(_ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer) -> Bool {
+    format.links(keyLength: key.count, recordLength: record.count, geometry)
   }
 }
 
 extension Store {
   /// The trees of an existing, valid store. Opening it needs no write, which could fail on a full disk.
-  private static func existing(_ database: Database, _ identity: StoreIdentity) -> Trees? {
+  private static func existing(_ database: Database, _ identity: StoreIdentity, _ least: StoreFormat) -> (
+    StoreFormat, Trees
+  )? {
     let words = database.durableWords
-    guard (try? StoreCheck(words: words)) != nil, words[StoreWord.format] == Store.format,
+    guard let format = try? StoreCheck(words: words).format, format.rawValue >= least.rawValue,
       words[StoreWord.clusterID] == identity.clusterID,
       words[StoreWord.memberID] == identity.memberID, let current = database.tree(named: "current"),
       let graveyard = database.tree(named: "graveyard"), let log = database.tree(named: "log"),
       let lease = database.tree(named: "lease"), let meta = database.tree(named: "meta")
     else { return nil }
-    return (current, graveyard, log, lease, meta)
+    return (format, (current, graveyard, log, lease, meta))
   }
 
-  private static func make(_ database: Database, _ identity: StoreIdentity) throws -> Trees {
+  private static func make(_ database: Database, _ identity: StoreIdentity, _ least: StoreFormat) throws -> (
+    StoreFormat, Trees
+  ) {
     try database.write { batch in
-      let format = batch.word(StoreWord.format)
-      guard format == 0 || format == Store.format else { throw MVCCError.unknownFormat(format) }
-      if format == 0 {
-        batch.setWord(StoreWord.format, Store.format)
+      let stored = batch.word(StoreWord.format)
+      let format = try StoreFormat(word: max(stored, least.rawValue))
+      batch.setWord(StoreWord.format, format.rawValue)
+      if stored == 0 {
         batch.setWord(StoreWord.revision, Store.firstRevision)
         batch.setWord(StoreWord.clusterID, identity.clusterID)
         batch.setWord(StoreWord.memberID, identity.memberID)
@@ -131,10 +145,11 @@ extension Store {
         throw MVCCError.corrupt("the database belongs to member \(found.memberID), not to \(identity.memberID)")
       }
       _ = try StoreCheck(words: (0..<StoreWord.count).map { batch.word($0) })
-      return (
+      let trees = (
         try batch.openTree("current"), try batch.openTree("graveyard"), try batch.openTree("log"),
         try batch.openTree("lease"), try batch.openTree("meta")
       )
+      return (format, trees)
     }
   }
 }

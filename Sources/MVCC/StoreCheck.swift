@@ -10,12 +10,13 @@ package struct StoreCheck: Sendable {
   /// Incrementing a validated number needs no overflow check.
   package static let numberMax: UInt64 = 1 << 62
 
+  let format: StoreFormat
   private let revision: UInt64
 
   /// Validates the user words of a snapshot. Throws `unknownFormat` if they are not those of a store.
   package init(words: [UInt64]) throws(MVCCError) {
     func word(_ i: Int) -> UInt64 { i < words.count ? words[i] : 0 }
-    guard word(StoreWord.format) == Store.format else { throw .unknownFormat(word(StoreWord.format)) }
+    format = try StoreFormat(word: word(StoreWord.format))
     revision = word(StoreWord.revision)
     let (compacted, removed) = (word(StoreWord.compactedRevision), word(StoreWord.removedRevision))
     guard (Store.firstRevision...StoreCheck.numberMax).contains(revision) else {
@@ -73,7 +74,8 @@ package struct StoreCheck: Sendable {
     guard at.main > Store.firstRevision, at.main <= revision, at.sub < UInt32.max else {
       throw .corrupt("a log row at \(at.main).\(at.sub) in a store at \(revision)")
     }
-    let row = try LogRow(value)
+    let row = try LogRow(name, value)
+    guard format == .links || !row.isLink else { throw .corrupt("a link at \(at.main).\(at.sub) in store format 1") }
     guard row.key.count > 0 else { throw .corrupt("the log row at \(at.main).\(at.sub) has no key") }
     if let replaced = try row.replacedVersion() { try check(replaced, before: at) }
   }

@@ -69,6 +69,7 @@ extension StoreWriter {
     let rawValue: UInt8
     static let stripReplaced = Fate(rawValue: 1 << 0)
     static let isDeletion = Fate(rawValue: 1 << 1)
+    static let isLink = Fate(rawValue: 1 << 2)
   }
 
   /// Removes up to `rowsMax` rows below the compacted revision, and returns their number. One range deletion frees
@@ -81,17 +82,18 @@ extension StoreWriter {
     }
     var (rows, end) = (0, Revision(main: removal.target, sub: 0))
     while isValid {
-      let revision = try LogKey.decode(try cursor.name)
+      let name = try cursor.name
+      let revision = try LogKey.decode(name)
       guard revision.main < end.main else { break }
       guard rows < rowsMax else {
         end = revision
         break
       }
-      let row = try LogRow(try cursor.record)
+      let row = try cursor.change(named: name)
       if row.replaced == .record { removedVersions += 1 }
       if row.kind == .delete {
         removedVersions += 1
-        note(try cursor.name, row, .isDeletion)
+        note(revision, row, .isDeletion)
       }
       rows += 1
       isValid = try cursor.step()
@@ -116,9 +118,9 @@ extension StoreWriter {
     while isValid, rows < rowsMax {
       let revision = try LogKey.decode(try cursor.name)
       guard revision.main == removal.target else { return true }
-      let row = try LogRow(try cursor.record)
+      let row = try cursor.row
       let fate = try fate(ofRetainedRow: row)
-      if !fate.isEmpty { note(try cursor.name, row, fate) }
+      if !fate.isEmpty { note(revision, row, fate) }
       rows += 1
       guard revision.sub < .max else { return true }
       removal.nextSub = revision.sub + 1
@@ -132,15 +134,18 @@ extension StoreWriter {
   private func fate(ofRetainedRow row: LogRow) throws(MVCCError) -> Fate {
     guard let replaced = try row.replacedVersion() else { return [] }
     var fate: Fate = row.kind == .delete ? .isDeletion : []
-    if replaced.revision.main < removal.target { fate.insert(.stripReplaced) }
+    if replaced.revision.main < removal.target {
+      fate.formUnion(row.isLink ? [.stripReplaced, .isLink] : .stripReplaced)
+    }
     return fate
   }
 
   /// Appends {fate, 12-byte log key, user key length, user key} to `victims`.
-  private func note(_ name: UnsafeRawBufferPointer, _ row: LogRow, _ fate: Fate) {
+  private func note(_ revision: Revision, _ row: LogRow, _ fate: Fate) {
     if row.replaced == .record, fate.contains(.stripReplaced) { removedVersions += 1 }
     victims.append(byte: fate.rawValue)
-    victims.append(name)
+    LogKey(revision).write(to: UnsafeMutableRawBufferPointer(start: victims.reserve(LogKey.size), count: LogKey.size))
+    victims.advance(LogKey.size)
     victims.reserve(4).storeBytes(of: UInt32(row.key.count), as: UInt32.self)
     victims.advance(4)
     victims.append(row.key)
@@ -156,13 +161,24 @@ extension StoreWriter {
       let keyCount = Int(bytes.loadUnaligned(fromByteOffset: keyStart - 4, as: UInt32.self))
       let key = UnsafeRawBufferPointer(rebasing: bytes[keyStart..<(keyStart + keyCount)])
       if fate.contains(.isDeletion) { try bury(batch, key) }
-      if fate.contains(.stripReplaced) {
-        // The row is deleted and reinserted, because only deletion merges underfull pages.
-        try remove(batch, store.log, name)
-        try putBareRow(batch, name, fate.contains(.isDeletion) ? .delete : .put, key)
-      }
+      if fate.contains(.stripReplaced) { try strip(batch, name, key, fate) }
       at = keyStart + keyCount
     }
+  }
+
+  /// The row is deleted and reinserted, because a link changes its name, and only deletion merges underfull pages.
+  private func strip(_ batch: WriteBatch, _ name: UnsafeRawBufferPointer, _ key: UnsafeRawBufferPointer, _ fate: Fate)
+    throws(MVCCError)
+  {
+    let kind = fate.contains(.isDeletion) ? LogRow.Kind.delete : .put
+    if fate.contains(.isLink) {
+      try LogRow.withLinkName(try LogKey.decode(name), kind, key) { (name) throws(MVCCError) in
+        try remove(batch, store.log, name)
+      }
+    } else {
+      try remove(batch, store.log, name)
+    }
+    try putBareRow(batch, name, kind, key)
   }
 
   /// Removes the key's graveyard entry, unless it is newer than the compacted revision.

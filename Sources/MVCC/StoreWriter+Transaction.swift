@@ -75,7 +75,7 @@ extension StoreWriter {
         if needsResponse, run.rejection == nil { run.rejection = try read(batch, query, into: &out) }
       case .put(let command):
         part = .put
-        try put(batch, command, scope: .part, into: &out)
+        try put(batch, command, replacing: try locate(batch, command.key), scope: .part, into: &out)
       case .deleteRange(let command):
         part = .deleteRange
         try deleteRange(batch, command, scope: .part, into: &out)

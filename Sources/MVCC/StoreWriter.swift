@@ -60,10 +60,10 @@ package final class StoreWriter {
   /// The sub-revision of the next edit in the current change. 0 between changes.
   @exclusivity(unchecked) var sub: UInt32 = 0
   /// Scratch buffers: the log row, the new version, entries to delete, previous pairs, and `lease` keys and values.
-  @exclusivity(unchecked) private var row = OutBuffer()
+  @exclusivity(unchecked) var row = OutBuffer()
   @exclusivity(unchecked) var version = OutBuffer()
   @exclusivity(unchecked) var victims = OutBuffer()
-  @exclusivity(unchecked) private var previous = OutBuffer()
+  @exclusivity(unchecked) var previous = OutBuffer()
   @exclusivity(unchecked) var leaseName = OutBuffer()
   @exclusivity(unchecked) var leaseKeys = OutBuffer()
   /// The bytes of pairs that one round of a range deletion processes.
@@ -149,7 +149,8 @@ package final class StoreWriter {
         current: try batch.view(store.current), graveyard: try batch.view(store.graveyard),
         log: try batch.view(store.log), leases: try batch.view(store.lease),
         meta: try batch.view(store.meta),
-        revision: sub > 0 ? revision + 1 : revision, compacted: compacted, isBatch: true, budget: budget)
+        revision: sub > 0 ? revision + 1 : revision, compacted: compacted, isBatch: true, format: store.format,
+        budget: budget)
     } catch {
       throw .storage(error)
     }
@@ -172,17 +173,25 @@ package final class StoreWriter {
     if command.ignoreValue || command.ignoreLease, try find(batch, store.current, command.key) == nil {
       throw .keyNotFound
     }
-    try change { () throws(MVCCError) in try put(batch, command, scope: .whole(term: term), into: &out) }
+    try change { () throws(MVCCError) in
+      try put(batch, command, replacing: try locate(batch, command.key), scope: .whole(term: term), into: &out)
+    }
+  }
+
+  typealias Located = (value: UnsafeRawBufferPointer?, place: EntryPosition?)
+
+  /// Finds the record of a key that may be put next.
+  @inline(__always) func locate(_ batch: WriteBatch, _ key: UnsafeRawBufferPointer) throws(MVCCError) -> Located {
+    do { return try batch.locate(store.current, key) } catch { throw .storage(error) }
   }
 
   /// Performs a validated put. With `ignoreValue` or `ignoreLease`, the key may still be missing, because an earlier
   /// operation of the transaction deleted it. The preserved field is then empty.
   func put(
-    _ batch: WriteBatch, _ command: PutCommand, scope: ResponseHeaderEncoder.Scope, into out: inout OutBuffer
+    _ batch: WriteBatch, _ command: PutCommand, replacing located: Located, scope: ResponseHeaderEncoder.Scope,
+    into out: inout OutBuffer
   ) throws(MVCCError) {
-    let latest: UnsafeRawBufferPointer?
-    let place: EntryPosition?
-    do { (latest, place) = try batch.locate(store.current, command.key) } catch { throw .storage(error) }
+    let (latest, place) = located
     let old = try latest.map { (bytes) throws(MVCCError) in try RecordFields(try Version(record: bytes).fields) }
     let version = old?.version ?? 0
     guard version < StoreCheck.numberMax else { throw .corrupt("key version \(version) is out of range") }
@@ -244,10 +253,7 @@ package final class StoreWriter {
         deleted = 1
       }
     } else if !range.isEmpty {
-      while try collectVictims(batch, range) {
-        deleted += try deleteVictims(batch, main: main, keepsPrevious: command.prevKV)
-        try spillIfNeeded(batch)
-      }
+      deleted = try delete(batch, range, main: main, keepsPrevious: command.prevKV)
     }
 
     let start = out.reserve(ResponseHeaderEncoder.maxSize + 11)
@@ -278,114 +284,5 @@ package final class StoreWriter {
   /// Lets the batch spill dirty pages. Call it between the edits of a change that may be large.
   func spillIfNeeded(_ batch: WriteBatch) throws(MVCCError) {
     do { try batch.spillIfNeeded() } catch { throw .storage(error) }
-  }
-
-  /// Makes `fields` the key's latest version. The record or tombstone that it replaces moves into the log row.
-  func replace(
-    _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, latest: UnsafeRawBufferPointer?, with fields: RecordFields,
-    main: UInt64, at place: EntryPosition? = nil
-  ) throws(MVCCError) {
-    let tombstone = latest == nil ? try find(batch, store.graveyard, key) : nil
-    let replaced: Version?
-    if let latest {
-      replaced = try Version(record: latest)
-    } else {
-      replaced = try tombstone.map { (bytes) throws(MVCCError) in try Version(tombstone: bytes) }
-    }
-    let kind: LogRow.Replaced = latest != nil ? .record : tombstone != nil ? .tombstone : .nothing
-    buildRow(.put, key, replaced: kind, latest ?? tombstone)
-    let head = VersionHeaderBuilder(sub: sub, replacing: replaced, compacted: compacted)
-    version.removeAll()
-    let start = version.reserve(head.size + fields.encodedSize(keysOnly: false))
-    version.advance(fields.write(head.write(start), keysOnly: false) - start)
-    let isRevival = tombstone != nil
-    if capture != nil {
-      let made = UnsafeRawBufferPointer(rebasing: version.bytes[head.size...])
-      capture?.add(Revision(main: main, sub: sub), isDelete: false, key: key, fields: made, previous: replaced)
-    }
-
-    // The first edit invalidates all pointers into pages.
-    do { try batch.put(store.current, key, version.bytes, at: place) } catch { throw .storage(error) }
-    try appendRow(batch, main)
-    if isRevival { try remove(batch, store.graveyard, key) }
-    sub += 1
-  }
-
-  /// Moves a live key to the graveyard and its last record into the log row.
-  func delete(
-    _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, main: UInt64,
-    keepsPrevious: Bool
-  ) throws(MVCCError) {
-    let replaced = try Version(record: record)
-    let lease = Int64(bitPattern: try RecordFields(replaced.fields).lease)
-    tell(ofDeleted: key, replaced, main: main, keepsPrevious: keepsPrevious)
-    try moveToGraveyard(batch, key, record, replaced, main: main)
-    if lease != 0 { try detach(batch, key, from: lease) }
-    sub += 1
-  }
-
-  /// Appends the deletion's log row, and replaces the key's record with a graveyard entry.
-  func moveToGraveyard(
-    _ batch: WriteBatch, _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, _ replaced: Version,
-    main: UInt64
-  ) throws(MVCCError) {
-    buildRow(.delete, key, replaced: .record, record)
-    buildTombstone(replacing: replaced, Revision(main: main, sub: sub))
-
-    try appendRow(batch, main)
-    try put(batch, store.graveyard, key, version.bytes)
-    try remove(batch, store.current, key)
-  }
-
-  /// Records a key that is about to be deleted, for the response and for watchers.
-  func tell(ofDeleted key: UnsafeRawBufferPointer, _ replaced: Version, main: UInt64, keepsPrevious: Bool) {
-    // Beyond the limit, the response is replaced by an error, so further pairs need not be kept.
-    if keepsPrevious, needsResponse, previous.count <= store.responseLimit {
-      let start = previous.reserve(keyValueOverhead + key.count + replaced.fields.count)
-      let end = writeKeyValue(start, tag: ResponseTag.deletePrevKVs, key: key, fields: replaced.fields)
-      previous.advance(end - start)
-    }
-    if capture != nil {
-      capture?.add(
-        Revision(main: main, sub: sub), isDelete: true, key: key, fields: UnsafeRawBufferPointer(start: nil, count: 0),
-        previous: replaced)
-    }
-  }
-
-  /// Builds, in `version`, the graveyard entry for a key that `revision` deletes.
-  func buildTombstone(replacing replaced: Version, _ revision: Revision) {
-    let head = VersionHeaderBuilder(sub: revision.sub, replacing: replaced, compacted: compacted)
-    version.removeAll()
-    let start = version.reserve(head.size + 8)
-    let at = head.write(start)
-    at.storeBytes(of: revision.main.littleEndian, as: UInt64.self)
-    version.advance(at + 8 - start)
-  }
-
-  private func buildRow(
-    _ kind: LogRow.Kind, _ key: UnsafeRawBufferPointer, replaced: LogRow.Replaced, _ old: UnsafeRawBufferPointer?
-  ) {
-    row.removeAll()
-    let start = row.reserve(LogRow.fixedSize)
-    LogRow.writeHead(kind, keyCount: key.count, replaced: replaced, start)
-    row.advance(LogRow.fixedSize)
-    row.append(key)
-    if let old { row.append(old) }
-  }
-
-  /// Writes a row without a replaced version.
-  func putBareRow(
-    _ batch: WriteBatch, _ name: UnsafeRawBufferPointer, _ kind: LogRow.Kind, _ key: UnsafeRawBufferPointer
-  ) throws(MVCCError) {
-    buildRow(kind, key, replaced: .nothing, nil)
-    try put(batch, store.log, name, row.bytes)
-  }
-
-  /// Appends `row` to the `log` tree at (main, sub).
-  private func appendRow(_ batch: WriteBatch, _ main: UInt64) throws(MVCCError) {
-    addedRows &+= 1
-    try LogKey(Revision(main: main, sub: sub)).withBytes { (name) throws(MVCCError) in
-      do throws(DatabaseError) { try batch.putLast(store.log, name, row.bytes) } catch { throw .storage(error) }
-    }
   }
 }

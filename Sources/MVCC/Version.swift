@@ -76,12 +76,20 @@ package struct RecordFields {
     guard at == fields.count else { throw .corrupt("trailing bytes after a record") }
   }
 
-  /// Parses only the two leading integers, and returns the mod revision.
+  /// Skips the create revision, and parses only the mod revision.
   @inline(__always)
   static func modRevision(_ fields: UnsafeRawBufferPointer) throws(MVCCError) -> UInt64 {
-    var at = 0
-    _ = try integer(fields, &at, Tag.createRevision)
+    guard fields.first == Tag.createRevision else { throw .corrupt("field 2 of a record is missing") }
+    var at = 1
+    while at < fields.count, fields[at] >= 0x80 { at &+= 1 }
+    at &+= 1
     return try integer(fields, &at, Tag.modRevision)
+  }
+
+  /// Whether the key of these fields was created before `modRevision`.
+  static func isUpdate(_ fields: UnsafeRawBufferPointer, at modRevision: UInt64) -> Bool {
+    var at = 1
+    return readVarint(fields, &at) != modRevision
   }
 
   @inline(__always)

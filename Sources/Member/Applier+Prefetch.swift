@@ -6,12 +6,12 @@ import NeedletailMessages
 extension Applier {
   static var expectedMax: Int { 16 }
 
-  /// Prefetches the pages of the next puts as a group.
+  /// Prefetches the pages of the next writes of single keys as a group.
   func expect(from first: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) {
     withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: Applier.expectedMax) { keys in
       var count = 0
       for entry in sequence(first: first, next: { $0.pointee.next }).prefix(Applier.expectedMax) {
-        guard let key = Command.key(ofPut: entry.bytes) else { continue }
+        guard let key = Command.key(ofSingleWrite: entry.bytes) else { continue }
         keys.initializeElement(at: count, to: key)
         count += 1
       }

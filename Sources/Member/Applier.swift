@@ -190,7 +190,7 @@ package final class Applier {
     defer { if !isPublished { publishUsers(before) } }
     let (newMembers, newUsers) = try store.database.write { batch in
       let after = batch.word(StoreWord.revision)
-      let members = try copy.write(to: batch, diskID: diskID)
+      let members = try copy.write(to: batch, of: store, diskID: diskID)
       let users = try UserTable(try batch.tree(named: UserTable.treeName).map(batch.view))
       revisions = (after, batch.word(StoreWord.revision))
       store.pageCounts.willInstall(appliedIndex: batch.word(StoreWord.appliedIndex))

@@ -126,13 +126,14 @@ package struct Command {
     return ProposalID(UnsafeRawBufferPointer(rebasing: bytes[headSize...]))
   }
 
-  /// Returns a put's key without decoding the entry. Nil if the entry is not a put, or has an unusual encoding.
-  package static func key(ofPut bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+  /// The key of a put or a `GuardedRequest`. Nil for any other entry, and for an unusual encoding.
+  package static func key(ofSingleWrite bytes: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
     guard bytes.count > headerSizeWithID, bytes[0] & proposalIDBit != 0 else { return nil }
     var (tag, request) = (bytes[1], UnsafeRawBufferPointer(rebasing: bytes[headerSizeWithID...]))
     if tag == CommandTag.called.rawValue, let (_, inner, rest) = Proposer.read(request) {
       (tag, request) = (inner.rawValue, rest)
     }
+    if tag == CommandTag.txn.rawValue { return GuardedRequest(request)?.key }
     return tag == CommandTag.put.rawValue ? request.takeShortField(1) : nil
   }
 
@@ -161,6 +162,7 @@ package struct Command {
       }
       try writer.deleteRange(batch, DeleteRangeCommand(request), term: term, into: &out)
     case .txn:
+      if let write = GuardedWrite(request) { return try writer.transaction(batch, write, term: term, into: &out) }
       guard let transaction = try? Transaction(parsing: request) else {
         throw .corrupt("malformed transaction command")
       }

@@ -13,8 +13,7 @@ package struct Proposal {
   package var index: UInt64
   package var term: UInt64
   package var byteCount: Int
-  /// The quota bytes that it has claimed.
-  package var claim = 0
+  package var claim = Claim()
   /// When it was admitted. Its deadline is the request timeout later.
   package var since_ns: UInt64 = 0
   /// Its client has stopped waiting, so it must not be proposed again after a leader change.
@@ -77,8 +76,8 @@ package struct ProposalList: Sequence {
   private var last: UnsafeMutablePointer<Proposal>?
   package private(set) var count = 0
   package private(set) var byteCount = 0
-  /// The sum of the proposals' quota claims.
-  package private(set) var claims = 0
+  /// The sum of the proposals' claims.
+  package private(set) var claims = Claim()
 
   package init() {}
 

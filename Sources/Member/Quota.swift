@@ -25,6 +25,23 @@ package struct QuotaOptions: Sendable, Equatable {
   }
 }
 
+/// The space that a request in flight is expected to take.
+package struct Claim: Equatable, Sendable {
+  /// Bytes of the quota.
+  package var bytes: Int
+  /// Free pages, for the history that a deletion adds.
+  package var pages: Int
+
+  package init(bytes: Int = 0, pages: Int = 0) { (self.bytes, self.pages) = (bytes, pages) }
+
+  static func += (sum: inout Claim, other: Claim) {
+    sum = Claim(bytes: sum.bytes + other.bytes, pages: sum.pages + other.pages)
+  }
+  static func -= (sum: inout Claim, other: Claim) {
+    sum = Claim(bytes: sum.bytes - other.bytes, pages: sum.pages - other.pages)
+  }
+}
+
 package final class Quota: Sendable {
   /// Nil if there is no quota.
   package let bytes: UInt64?
@@ -33,6 +50,7 @@ package final class Quota: Sendable {
   private let taken: Atomic<Int>
   /// The live data in `taken`. Only the apply thread writes it.
   private let used: Atomic<Int>
+  private let pages = Atomic<Int>(0)
 
   package init(_ options: QuotaOptions, used: UInt64) {
     bytes = options.bytes
@@ -68,16 +86,27 @@ package final class Quota: Sendable {
   /// What requests in flight have claimed. Exact only while no commit is being settled.
   package var claimedBytes: Int { taken.load(ordering: .relaxed) - used.load(ordering: .relaxed) }
 
+  /// Claims pages for a deletion, unless all such claims would then exceed `limit`.
+  package func claim(pages count: Int, of limit: Int) -> Bool {
+    guard pages.wrappingAdd(count, ordering: .relaxed).newValue > limit else { return true }
+    release(Claim(pages: count))
+    return false
+  }
+
+  package var claimedPages: Int { pages.load(ordering: .acquiring) }
+
   /// Releases the claims of requests that will not be applied.
-  package func release(_ claims: Int) {
-    if bytes != nil, claims > 0 { taken.wrappingSubtract(claims, ordering: .relaxed) }
+  package func release(_ claims: Claim) {
+    if bytes != nil, claims.bytes > 0 { taken.wrappingSubtract(claims.bytes, ordering: .relaxed) }
+    if claims.pages > 0 { pages.wrappingSubtract(claims.pages, ordering: .releasing) }
   }
 
   /// Records the bytes in use after a commit, and releases the `claims` of its requests.
-  package func settle(_ claims: Int, used now: UInt64) {
+  package func settle(_ claims: Claim, used now: UInt64) {
+    release(Claim(pages: claims.pages))
     guard bytes != nil else { return }
     let now = Int(clamping: now)
-    taken.wrappingAdd(now - used.exchange(now, ordering: .relaxed) - claims, ordering: .relaxed)
+    taken.wrappingAdd(now - used.exchange(now, ordering: .relaxed) - claims.bytes, ordering: .relaxed)
   }
 
   /// etcd's estimate of a lease's size, in bytes.

@@ -137,6 +137,13 @@ package struct Recovery {
     let isTableDurable = isTableNew && !mutant(.joinNotDurable) ? try checkpointTable() : true
     if isTableDurable { try opened.createTermFile() }
     try directory.markComplete()
+    if rest.isEmpty { try checkpointRaisedFormat() }
+  }
+
+  /// One start with --store-format suffices, even if it ends in a crash. A full disk leaves that to a later checkpoint.
+  private func checkpointRaisedFormat() throws(RecoveryError) {
+    guard 1..<store.format.rawValue ~= store.database.durableWords[StoreWord.format] else { return }
+    do { try store.database.checkpoint() } catch .noSpace {} catch { throw .database(error) }
   }
 
   private var ownRecord: MemberRecord {

@@ -26,7 +26,8 @@ package enum Rescue {
     }
   }
 
-  /// Turns a new database into a placeholder. It is durable on return.
+  /// Turns a new database into a placeholder. It is durable on return. The lost format is unknown, so this one has
+  /// format 1, which still allows a rollback.
   package static func mark(_ database: Database, _ file: IdentityFile) throws(RecoveryError) {
     do { _ = try Store.open(database, identity: file.store) } catch { throw .store(error) }
     try MemberTable.rewrite(database) { ($0.diskID, $0.awaitsRescue) = (file.diskID, true) }

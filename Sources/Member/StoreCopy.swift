@@ -35,20 +35,27 @@ package struct StoreCopy {
     }
   }
 
-  /// Replaces the batch's content with the copy, but keeps this member's ID and disk ID. Returns the new member table.
-  func write(to batch: WriteBatch, diskID: UInt64) throws -> MemberTable {
-    guard [StoreWord.clusterID, StoreWord.format].allSatisfy({ words[$0] == batch.word($0) }),
+  /// Replaces the batch's content with the copy, but keeps this member's ID, disk ID and store format. Returns the new
+  /// member table.
+  func write(to batch: WriteBatch, of store: Store, diskID: UInt64) throws -> MemberTable {
+    guard words[StoreWord.clusterID] == batch.word(StoreWord.clusterID),
+      StoreFormat(rawValue: words[StoreWord.format]) != nil,
       words[StoreWord.appliedIndex] > batch.word(StoreWord.appliedIndex)
     else {
       throw SnapshotError.library("the snapshot belongs to another cluster, or is not newer than this member's data")
     }
     try batch.emptyTrees()
     let ids = try trees.map { try batch.openTree($0) }
+    let rows = RowConverter(to: store.format, store.geometry)
     try forEachRecord { (tree, key, value) throws(DatabaseError) in
-      try batch.append(ids[tree], key, value)
+      if ids[tree] == store.log {
+        try rows.convert(key, value) { (key, value) throws(DatabaseError) in try batch.append(store.log, key, value) }
+      } else {
+        try batch.append(ids[tree], key, value)
+      }
       try batch.spillIfNeeded()
     }
-    for i in 0..<StoreWord.count where i != StoreWord.memberID { batch.setWord(i, words[i]) }
+    for i in 0..<StoreWord.count where i != StoreWord.memberID && i != StoreWord.format { batch.setWord(i, words[i]) }
     let theirs = try MemberTable(try batch.view(try batch.openTree(MemberTable.treeName)))
     var table = theirs
     table.diskID = diskID

@@ -95,10 +95,10 @@ final class ApplyThread: Service, @unchecked Sendable {
     }
   }
 
-  /// Like `hand`, but if this thread is idle, the caller applies a few small puts itself. A wakeup would cost more than
-  /// the puts.
+  /// Like `hand`, but if this thread is idle, the caller applies a few small writes itself. A wakeup would cost more
+  /// than they do.
   func applyInline(_ list: ProposalList) {
-    guard list.isSmallPutBatch, monitor.locked({ isIdle && inbox.isEmpty && installPath == nil }) else {
+    guard list.isSmallBatch, monitor.locked({ isIdle && inbox.isEmpty && installPath == nil }) else {
       return hand(list)
     }
     var part = list
@@ -224,8 +224,10 @@ final class ApplyThread: Service, @unchecked Sendable {
       if !isRemoving { endRemoval() }
       return true
     } catch .storage(.noSpace) {
-      // Removal must allocate pages before it frees any.
-      removal.rest(until_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
+      // Removal must allocate pages before it frees any. Those that it has freed so far wait for a checkpoint.
+      checkpoints.ask()
+      publisher.requestSpace()
+      removal.noteFullDisk(restingUntil_ns: begun + UInt64(ApplyThread.stall_ms) * 1_000_000)
       return true
     } catch {
       return survivesRemoval(error)
@@ -374,9 +376,9 @@ final class ApplyThread: Service, @unchecked Sendable {
 }
 
 extension ProposalList {
-  /// Only puts qualify. Other commands can be slow even if they are small.
-  fileprivate var isSmallPutBatch: Bool {
+  /// Only puts and guarded writes qualify. Other commands can be slow even if they are small.
+  fileprivate var isSmallBatch: Bool {
     guard let first, count <= 8, byteCount <= 32 << 10 else { return false }
-    return sequence(first: first) { $0.pointee.next }.allSatisfy { Command.key(ofPut: $0.bytes) != nil }
+    return sequence(first: first) { $0.pointee.next }.allSatisfy { Command.key(ofSingleWrite: $0.bytes) != nil }
   }
 }

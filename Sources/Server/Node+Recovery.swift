@@ -80,6 +80,7 @@ extension Node {
       metadata: [
         "applied": "\(recovered.start.index)", "replayed": "\(recovered.replayed)",
         "last": "\(recovered.opened.entries.lastIndex)", "log": "\(recovered.opened.log.summary)",
+        "store-format": "\(recovered.store.format.rawValue)",
       ])
     return recovered
   }
@@ -107,12 +108,20 @@ extension Node {
   private static func openStore(
     _ database: Database, _ directory: DataDirectory, _ options: NodeOptions
   ) throws(RecoveryError) -> Store {
+    // An earlier release's database may lack a format, if all its data is still in the WAL.
+    let isNew = !directory.identityFile.parts.contains(.tree) && database.durableWords[StoreWord.format] == 0
+    // The local readers of a replica may be of an earlier release.
+    let format = options.replica != nil ? .copies : options.storeFormat ?? (isNew ? .newest : .copies)
+    let store: Store
     do {
-      return try Store.open(
-        database, identity: directory.identity, responseLimit: options.responseLimit,
+      store = try Store.open(
+        database, identity: directory.identity, format: format, responseLimit: options.responseLimit,
         inlineLimit: options.inlineResponseLimit, reads: options.reads, isReplica: options.replica != nil)
     } catch {
       throw .store(error)
     }
+    guard store.format == format || !store.isReplica else { throw .store(.unknownFormat(store.format.rawValue)) }
+    guard store.format == options.storeFormat ?? store.format else { throw .formatTooNew(path: directory.databasePath) }
+    return store
   }
 }

@@ -32,6 +32,12 @@ struct RemovalPace {
     due_ns = ended_ns + max(took_ns, Self.step_ns)
   }
 
+  /// The next step is the smallest, which may fit in the engine's reserve of pages.
+  mutating func noteFullDisk(restingUntil_ns: UInt64) {
+    fittingRows = 1
+    rest(until_ns: restingUntil_ns)
+  }
+
   /// Cancels the debt, because nothing is left to remove or a step has failed.
   mutating func rest(until_ns: UInt64) { (debt, due_ns) = (0, until_ns) }
 }

@@ -97,7 +97,9 @@ extension KVServer {
 
   private func readsTheNewest(transaction body: UnsafeRawBufferPointer) -> Bool {
     if let gets = multiGet(body) { return !gets.isSerializable }
-    guard let transaction = try? Transaction(parsing: body, partsMax: partsMax) else { return false }
+    guard GuardedRequest(body) == nil, let transaction = try? Transaction(parsing: body, partsMax: partsMax) else {
+      return false
+    }
     return transaction.isReadOnly && !transaction.isSerializable
   }
 

@@ -1,4 +1,5 @@
 // Handlers of the Lease service. Grants and revocations are proposed, and the member core serves the other requests.
+import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
@@ -13,7 +14,7 @@ extension KVServer {
     // As in etcd, alarms are checked before the TTL.
     guard try admit(Quota.leaseCost, reply: reply) else { return }
     guard request.ttl <= StoreWriter.leaseTTLMax else {
-      quota.release(Quota.leaseCost)
+      quota.release(Claim(bytes: Quota.leaseCost))
       throw StatusError(MVCCError.leaseTTLTooLarge)
     }
     let id = request.id == 0 ? Int64.random(in: 1...Int64.max) : request.id
@@ -29,12 +30,13 @@ extension KVServer {
     if let rejection { throw rejection }
   }
 
+  /// For `view`, see `deleteRange`.
   package func revokeLease(
-    _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
+    _ body: UnsafeRawBufferPointer, view: SnapshotView? = nil, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) {
     _ = try leaseRequest("LeaseRevokeRequest", body)
     _ = try admit(0, reply: reply)
-    try propose(.leaseRevoke, body, reply, by: caller)
+    try propose(.leaseRevoke, body, reply, deleting: .ranges, view, by: caller)
   }
 
   /// Submits a LeaseKeepAlive, LeaseTimeToLive or LeaseLeases request. For `wakes`, see `put`.

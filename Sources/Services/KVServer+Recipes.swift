@@ -118,6 +118,7 @@ extension KVServer {
   package func stopReading(for reply: ReplyAddress) {
     let name = CallID(reply)
     reads.calls.cancel(name)
+    deletions.calls.cancel(name)
     hashes.calls.cancel(name)
     if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.call(reply)) }
   }
@@ -126,6 +127,7 @@ extension KVServer {
   package func stopReading(forConnectionOf reply: ReplyAddress) {
     let connection = CallID(reply).connection
     reads.calls.connectionLost(connection)
+    deletions.calls.connectionLost(connection)
     hashes.calls.connectionLost(connection)
     if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.connection(reply)) }
   }

@@ -28,6 +28,7 @@ package final class KVServer: Service {
   private let snapshots: SnapshotService
   let hashes: HashService
   let reads: LongReads
+  let deletions: DeletionGate
   /// Any client can send logins, so their hashes yield to the reactors.
   let logins: PasswordThreads
   /// Only root can set a password. A thread cannot raise its priority again, so these hashes have their own threads.
@@ -58,13 +59,14 @@ package final class KVServer: Service {
     snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: context.logger)
     hashes = HashService(store, status: status, sink: sink)
     reads = LongReads(store, sink: sink)
+    deletions = DeletionGate(context, requestLimit: requestLimit)
     logins = PasswordThreads("logins", niceness: 5, sink: sink)
     passwords = PasswordThreads("passwords", niceness: 0, sink: sink)
     recipes = RecipeThread(store, status: status, sink: sink, latch: context.latch, logger: context.logger)
     status.tokens.setIdleTime(seconds: users.tokenTTL)
   }
 
-  private var threads: [any Service] { [snapshots, hashes, reads, logins, passwords] }
+  private var threads: [any Service] { [snapshots, hashes, reads, deletions, logins, passwords] }
 
   package func start() throws(ThreadError) {
     for thread in threads { try thread.start() }
@@ -199,28 +201,32 @@ package final class KVServer: Service {
     try propose(.put, body, reply, claim: cost, by: caller, wakes: wakes)
   }
 
-  /// Validates and proposes a delete.
+  /// Validates and proposes a delete. Without a recent `view`, checking the disk space may take longer.
   package func deleteRange(
-    _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller? = nil
+    _ body: UnsafeRawBufferPointer, view: SnapshotView? = nil, reply: ReplyAddress, by caller: Caller? = nil
   ) throws(StatusError) {
     let request: DeleteRangeRequestView
     do { request = try DeleteRangeRequestView(body) } catch { throw malformed("DeleteRangeRequest", error) }
     do { try DeleteRangeCommand(request).validate() } catch { throw StatusError(error) }
     _ = try admit(0, reply: reply)
-    try propose(.deleteRange, body, reply, by: caller)
+    try propose(.deleteRange, body, reply, deleting: request.rangeEnd.isEmpty ? .keys(1) : .ranges, view, by: caller)
   }
 
   /// Validates and runs a transaction. For a read-only one, appends the TxnResponse from the view that `pin` returns,
   /// passes the operation counts to `count`, and returns true. Returns false if the transaction was proposed, or if it
-  /// reads so much that it moved to the `reads` thread.
+  /// reads so much that it moved to the `reads` thread. For `wakes`, see `put`.
   package func txn(
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
-    atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
+    wakes: Bool = true, atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
     let term = status.term.load(ordering: .relaxed)
     if let gets = multiGet(body), store.read(pin(), gets, term: term, bytesMax: atOnce, into: &out) {
       count(OperationCounts(reads: gets.count))
       return true
+    }
+    if let write = GuardedWrite(body), txnOperationsMax > 0 {
+      try propose(write, body, pin: pin, reply, by: caller, wakes: wakes)
+      return false
     }
     let transaction: Transaction
     do {
@@ -246,8 +252,24 @@ package final class KVServer: Service {
       }
     }
     let cost = transaction.putCost
-    if try admit(cost, reply: reply) { try propose(.txn, body, reply, claim: cost, by: caller) }
+    guard try admit(cost, reply: reply) else { return false }
+    let deletes = Deletes(transaction.deletions)
+    try propose(
+      .txn, body, reply, deleting: deletes, deletes == .nothing ? nil : pin(), claim: cost, by: caller, wakes: wakes)
     return false
+  }
+
+  /// Its parser accepts only keys far below the limit, so it is valid.
+  private func propose(
+    _ write: GuardedWrite, _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, _ reply: ReplyAddress,
+    by caller: Caller?, wakes: Bool
+  ) throws(StatusError) {
+    guard case .put(let command) = write.action else {
+      _ = try admit(0, reply: reply)
+      return try propose(.txn, body, reply, deleting: .keys(1), pin(), by: caller, wakes: wakes)
+    }
+    let cost = Transaction.cost(of: command)
+    if try admit(cost, reply: reply) { try propose(.txn, body, reply, claim: cost, by: caller, wakes: wakes) }
   }
 
   /// Parses a transaction that consists only of plain gets. Nil for any other, or if there are too many gets to look up
@@ -311,18 +333,33 @@ package final class KVServer: Service {
   package func defragment(reply: ReplyAddress) throws(StatusError) { try shrink.ask(reply: reply) }
 
   /// Queues a proposal, and releases `claim` if that fails. As in etcd, the size is checked last, so any other error in
-  /// the request takes precedence.
+  /// the request takes precedence. `pages`: the result of `DeletionGate.claimAtOnce`.
   func propose(
-    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress?, claim: Int = 0, by caller: Caller? = nil,
+    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress?, claim bytes: Int = 0, pages: Int? = 0,
+    by caller: Caller? = nil,
     wakes: Bool = true
   ) throws(StatusError) {
+    let (claim, isTooLarge) = (Claim(bytes: bytes, pages: pages ?? 0), Command.headSize + body.count > requestLimit)
+    if !isTooLarge, let reply, pages == nil || deletions.holdsWrites(of: reply) {
+      return try deletions.post(tag, body, reply, claim: claim, by: caller, deletes: pages == nil)
+    }
     do throws(StatusError) {
-      guard Command.headSize + body.count <= requestLimit else { throw StatusError.requestTooLarge }
+      guard !isTooLarge else { throw StatusError.requestTooLarge }
       try consensus.propose(tag, body, by: Proposer(caller), reply: reply, claim: claim, wakes: wakes)
     } catch {
       quota.release(claim)
       throw error
     }
+  }
+
+  /// The same for a request that may delete keys, if they fit on the disk.
+  func propose(
+    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ reply: ReplyAddress, deleting deletes: Deletes,
+    _ view: SnapshotView?,
+    claim: Int = 0, by caller: Caller?, wakes: Bool = true
+  ) throws(StatusError) {
+    let pages = deletes == .nothing ? 0 : deletions.claimAtOnce(deletes, view)
+    try propose(tag, body, reply, claim: claim, pages: pages, by: caller, wakes: wakes)
   }
 
   @inline(never)

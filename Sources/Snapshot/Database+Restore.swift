@@ -6,6 +6,10 @@ import NeedletailBackend
 package typealias SnapshotEntryCheck =
   (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
 
+/// Receives an entry, and passes it on in another form.
+package typealias SnapshotEntryFilter =
+  (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer, DatabaseLoader) throws(SnapshotError) -> Void
+
 extension Database {
   /// Creates a database file at `path` from a snapshot file and returns the snapshot's header.
   ///
@@ -24,7 +28,8 @@ extension Database {
   package static func restore(
     _ snapshot: String, to path: String, pageSize: Int?, checksDigest: Bool = true,
     progress: ((SnapshotProgress) -> Bool)?,
-    check: ((SnapshotHeader) throws(SnapshotError) -> SnapshotEntryCheck)?, words: (SnapshotHeader) -> [UInt64]
+    check: ((SnapshotHeader) throws(SnapshotError) -> SnapshotEntryCheck)?, filter: SnapshotEntryFilter? = nil,
+    words: (SnapshotHeader) -> [UInt64]
   ) throws(SnapshotError) -> SnapshotHeader {
     let reader = try SnapshotReader(snapshot, checksDigest: checksDigest)
     let validate = try check?(reader.header)
@@ -32,7 +37,7 @@ extension Database {
       path, pageSize: pageSize ?? reader.header.pageSize, trees: reader.header.trees.map(\.name))
     while try reader.next({ (tree, key, value) throws(SnapshotError) in
       try validate?(tree, key, value)
-      try loader.add(tree: tree, key, value)
+      if let filter { try filter(tree, key, value, loader) } else { try loader.add(tree: tree, key, value) }
     }) {
       if let progress, reader.entries % 4096 == 0, !progress(reader.progress) { throw .cancelled }
     }

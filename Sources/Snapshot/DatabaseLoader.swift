@@ -42,6 +42,8 @@ package final class DatabaseLoader {
     }
   }
 
+  package var geometry: PageGeometry { database.geometry }
+
   deinit { abandon() }
 
   /// Records must arrive tree by tree, in ascending key order. Otherwise the load fails with `unsorted`.

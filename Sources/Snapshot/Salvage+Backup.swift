@@ -8,7 +8,7 @@ extension Salvage {
   /// holds its entry counts, so the entries first go to a temporary database next to `path`, which needs additional
   /// disk space until this returns.
   package func backup(
-    to path: String, describe: (_ words: [UInt64]) -> StoreInformation,
+    to path: String, prepare: SnapshotPreparation = { _ in nil },
     progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
     let copy = "\(path).salvaged-\(getpid())"
@@ -21,6 +21,6 @@ extension Salvage {
     let database: Database
     do { database = try Database.open(copy, options) } catch { throw .database(error) }
     defer { database.close() }
-    return try SnapshotStream(database, describe: describe).save(to: path, progress: progress)
+    return try SnapshotStream(database, prepare: prepare).save(to: path, progress: progress)
   }
 }

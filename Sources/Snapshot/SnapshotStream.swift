@@ -31,6 +31,20 @@ public struct SnapshotProgress: Sendable, Equatable {
   }
 }
 
+/// Changes the entries of one tree on their way into a snapshot. It must keep their order.
+package struct EntryRewrite {
+  let tree: String
+  let head: (UnsafeRawBufferPointer, inout [UInt8]) -> Int
+
+  /// For a stored key, `head` appends the new key and any bytes that go before the value. It returns that key's length.
+  package init(tree: String, head: @escaping (UnsafeRawBufferPointer, inout [UInt8]) -> Int) {
+    (self.tree, self.head) = (tree, head)
+  }
+}
+
+/// Lets a server add its metadata to a snapshot's header, and convert its content.
+package typealias SnapshotPreparation = (inout SnapshotHeader) -> EntryRewrite?
+
 /// Not thread-safe. Its reader stays pinned from `init` to `deinit`, and the database must stay open that long.
 package final class SnapshotStream {
   package let header: SnapshotHeader
@@ -39,11 +53,13 @@ package final class SnapshotStream {
   let database: Database
   private let reader: ReaderHandle
   private let view: SnapshotView
+  private let rewrite: EntryRewrite?
+  private let rewrittenTree: Int?
   private let compressor: Compressor
   private let raw: UnsafeMutableRawBufferPointer
   private let stored: UnsafeMutableRawBufferPointer
 
-  /// The current record. `head` is its header and key, and `recordOffset` counts its bytes that are already in frames.
+  /// The current record. `head` is all that precedes `value`, and `recordOffset` counts its bytes that are already in frames.
   private var tree = 0
   private var cursor: Cursor
   private var head: [UInt8] = []
@@ -72,14 +88,14 @@ package final class SnapshotStream {
     var rawBytes: UInt64
     var digest: Digest
     var tree: Int
-    /// The key of the record in which the frame begins. Empty if no record is left.
+    /// The stored key of the record in which the frame begins. Empty if no record is left.
     var key: [UInt8]
     var recordOffset: Int
   }
 
-  /// Pins the published snapshot of `database`. `describe` derives the header's server metadata from the user words.
+  /// Pins the published snapshot of `database`.
   package init(
-    _ database: Database, describe: (_ words: [UInt64]) -> StoreInformation = { _ in StoreInformation() }
+    _ database: Database, prepare: SnapshotPreparation = { _ in nil }
   ) throws(SnapshotError) {
     do { reader = try database.makeReader() } catch { throw .database(error) }
     self.database = database
@@ -87,7 +103,9 @@ package final class SnapshotStream {
     raw = .allocate(byteCount: SnapshotFrame.rawMax, alignment: 64)
     stored = .allocate(
       byteCount: SnapshotFrame.headerSize + Compressor.bound(SnapshotFrame.rawMax), alignment: 64)
-    header = Self.header(database, view, describe(view.words))
+    var header = Self.header(database, view)
+    let rewrite = prepare(&header)
+    (self.header, self.rewrite, rewrittenTree) = (header, rewrite, header.trees.firstIndex { $0.name == rewrite?.tree })
     headerBytes = header.encoded()
     seed = headerBytes.withUnsafeBytes { $0.u32($0.count - 4) }
     cursor = view.tree(TreeID(0)).cursor()
@@ -110,7 +128,7 @@ package final class SnapshotStream {
     reader.free()
   }
 
-  private static func header(_ database: Database, _ view: SnapshotView, _ store: StoreInformation) -> SnapshotHeader {
+  private static func header(_ database: Database, _ view: SnapshotView) -> SnapshotHeader {
     var header = SnapshotHeader()
     header.snapshotID = .random(in: 1...UInt64.max)
     header.storeID = database.identifier
@@ -119,7 +137,6 @@ package final class SnapshotStream {
     header.pageSize = database.pageSize
     if !database.hasFirstFormat { header.format = SnapshotHeader.newestFormat }
     header.words = view.words
-    header.store = store
     header.trees = view.treeNames.enumerated().map { i, name in
       SnapshotHeader.Tree(name: name, entries: view.tree(TreeID(UInt8(i))).count)
     }
@@ -248,23 +265,32 @@ package final class SnapshotStream {
       guard found else { return }
       let key: UnsafeRawBufferPointer
       (key, value) = try cursor.entry
-      head.append(contentsOf: repeatElement(0, count: SnapshotRecordHeader.size(header.format)))
-      let start = SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: value.count)
-      head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }
-      head.append(contentsOf: key)
+      appendHead(key)
     } catch {
       throw .database(error)
     }
+  }
+
+  private func appendHead(_ key: UnsafeRawBufferPointer) {
+    let headerSize = SnapshotRecordHeader.size(header.format)
+    head.append(contentsOf: repeatElement(0, count: headerSize))
+    var keyLength = key.count
+    if tree == rewrittenTree, let rewrite { keyLength = rewrite.head(key, &head) } else { head.append(contentsOf: key) }
+    let valueLength = head.count - headerSize - keyLength + value.count
+    let start = SnapshotRecordHeader(tree: tree, keyLength: keyLength, valueLength: valueLength)
+    head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }
   }
 
   // MARK: Seeking
 
   private func recordResumePoint() throws(SnapshotError) {
     guard frames % pointStride == 0, frames > (points.last?.frames ?? 0) || points.isEmpty else { return }
+    let key: [UInt8]
+    do { key = head.isEmpty ? [] : Array(try cursor.key) } catch { throw .database(error) }
     points.append(
       Point(
         position: position, frames: frames, entries: entries, rawBytes: rawBytes, digest: try digest.copy(), tree: tree,
-        key: Array(head.dropFirst(SnapshotRecordHeader.size(header.format))), recordOffset: recordOffset))
+        key: key, recordOffset: recordOffset))
     guard points.count >= Self.pointsMax else { return }
     pointStride *= 2
     points.removeAll { $0.frames % pointStride != 0 }

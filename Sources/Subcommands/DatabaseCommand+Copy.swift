@@ -28,7 +28,7 @@ extension DatabaseCommand {
     let stream: SnapshotStream
     let header: SnapshotHeader
     do {
-      stream = try SnapshotStream(database, describe: StoreFields.describe)
+      stream = try SnapshotStream(database, prepare: StoreFields.prepare)
       header = try stream.save(to: line.arguments[1]) { bar.show($0) }
     } catch { throw .failed("\(error)") }
     bar.end()
@@ -46,7 +46,7 @@ extension DatabaseCommand {
     let header: SnapshotHeader
     do { salvage = try Salvage(file(in: path)) } catch { throw .failed("\(error)") }
     do {
-      header = try salvage.backup(to: output, describe: StoreFields.describe) { bar.show($0) }
+      header = try salvage.backup(to: output, prepare: StoreFields.prepare) { bar.show($0) }
     } catch { throw .failed("\(error)") }
     bar.end()
     warnOfMissingWrites(path, applied: header.store.index)

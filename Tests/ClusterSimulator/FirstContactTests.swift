@@ -30,7 +30,7 @@ private final class InitialMember {
     if isRestored {
       let source = try TreeStack(machine.pages, directory.identityFile)
       defer { source.close() }
-      machine.pages = try TreeStack.pages(restoring: try source.reading(StoreImage.init), directory.identityFile)
+      machine.pages = try TreeStack.pages(restoring: try source.image(), directory.identityFile)
       directory.markRestored()
     }
     try start()

@@ -146,8 +146,10 @@ struct LocalStoreTests {
     #expect(throws: LocalStoreError.corrupt) { try store.value("k") }
     #expect(throws: LocalStoreError.corrupt) { try store.read { try $0.range("a", "z") { _, _ in true } } }
     try replica.database.write { $0.setWord(StoreWord.format, 2) }
-    #expect(throws: LocalStoreError.unsupportedFormat(found: 2)) { try store.value("k") }
-    #expect(throws: LocalStoreError.unsupportedFormat(found: 2)) { try open() }
+    #expect(try store.value("missing") == nil)
+    try replica.database.write { $0.setWord(StoreWord.format, 3) }
+    #expect(throws: LocalStoreError.unsupportedFormat(found: 3)) { try store.value("k") }
+    #expect(throws: LocalStoreError.unsupportedFormat(found: 3)) { try open() }
   }
 
   @Test func aLongLivedReaderGrowsAReplicasFileByAtMostAboutTheLiveDataSize() throws {

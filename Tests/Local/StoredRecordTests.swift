@@ -8,7 +8,7 @@ import Testing
 
 struct StoredRecordTests {
   @Test func theLocalStoreAndTheServerAgreeOnTheFormatVersionAndMetadataPositions() {
-    #expect(LocalView.format == Store.format)
+    #expect(Array(LocalView.formats) == StoreFormat.allCases.map(\.rawValue))
     #expect(LocalView.formatWord == StoreWord.format && LocalView.revisionWord == StoreWord.revision)
   }
 

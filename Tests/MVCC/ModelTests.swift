@@ -49,6 +49,7 @@ import Testing
       switch Int.random(in: 0..<60, using: &generator) {
       case 0: length = Int.random(in: 1500...20_000, using: &generator)
       case 1...6: length = 0
+      case 7...18: length = Int.random(in: 1400...1700, using: &generator)
       default: length = Int.random(in: 1...120, using: &generator)
       }
       return Bytes(repeating: UInt8.random(in: 0...255, using: &generator), count: length)
@@ -104,6 +105,15 @@ import Testing
       spec.success = operations(&self)
       spec.failure = operations(&self)
       return spec
+    }
+
+    /// Mostly of the form that Kubernetes sends.
+    mutating func guarded(_ latest: Int64) -> TxnSpec {
+      var (condition, put, deletion) = (compare(latest), put(1), delete())
+      (put.key, deletion.key, condition.end) = (condition.key, condition.key, [])
+      return TxnSpec(
+        compares: [condition], success: [chance(4) ? .delete(deletion) : .put(put)],
+        failure: chance(4) ? [] : [.range(RangeSpec(key: condition.key))])
     }
 
     mutating func range(_ latest: Int64) -> RangeSpec {
@@ -200,7 +210,8 @@ import Testing
 
   private func run(seed: UInt64, keyCount: Int, operations: Int) throws {
     var workload = Workload(seed: seed, keyCount: keyCount)
-    let fixture = try Fixture(inParts: seed % 2 == 0)
+    // The seed selects format 1, format 2, or a change from one to the other.
+    let fixture = try Fixture(format: seed % 3 == 1 ? .links : .copies, inParts: seed % 2 == 0)
     var naive = NaiveStore()
     var done = 0
     var (succeeded, rejected) = (0, 0)
@@ -226,9 +237,10 @@ import Testing
         let got = try outcome { try WriteAnswer(try answer.get(), isPut: want.isPut) }
         try #require(got == want.1, "seed \(seed), after \(done) operations")
       }
-      for _ in 0..<2 {
-        let spec = workload.txn(naive.revision, fixture.store.keyLimit, depth: 0)
-        let got = try outcome { try fixture.txn(spec, operationsMax: 7) }
+      for isGuarded in [false, false, true] {
+        let spec =
+          isGuarded ? workload.guarded(naive.revision) : workload.txn(naive.revision, fixture.store.keyLimit, depth: 0)
+        let got = try outcome { try (isGuarded ? fixture.guarded(spec) : nil) ?? fixture.txn(spec, operationsMax: 7) }
         let want = try outcome { try naive.txn(spec, operationsMax: 7, keyLimit: fixture.store.keyLimit) }
         if got != want { try #require(Bool(false), "seed \(seed), after \(done): \(spec): \(got), not \(want)") }
         if case .success = got { succeeded += 1 } else { rejected += 1 }
@@ -261,14 +273,15 @@ import Testing
       if workload.chance(5) {
         _ = try fixture.removeCompacted(rows: Int.random(in: 1...60, using: &workload.generator))
       }
-      if workload.chance(2000) {
+      let raises = seed % 3 == 2 && fixture.store.format == .copies && done > operations / 4
+      if raises || workload.chance(2000) {
         // Reopening discards the writer's capture, and a lease revocation may have been the last change.
         try compareChanges(&workload, fixture, naive, captured: &captured, seed)
-        try fixture.reopen()
+        try fixture.reopen(raisingTo: raises ? .links : .copies)
       }
+      try fixture.database.requireIntact("seed \(seed), after \(done)")
     }
     try #require(try fixture.hash() == naive.hash(0), "seed \(seed): the last hash")
-    #expect(fixture.database.storeProblem() == nil, "seed \(seed)")
     while try fixture.removeCompacted(rows: 50) {}
     let oldest = naive.compacted
     try #require(try fixture.hash(oldest) == naive.hash(oldest), "seed \(seed): the oldest hash")

@@ -24,11 +24,11 @@ final class Fixture {
   var path: String { directory.file("db") }
 
   /// `inParts`: deletions and batches take many steps where they would take one, and reads request their pages.
-  init(inParts: Bool = false) throws {
+  init(format: StoreFormat = .newest, inParts: Bool = false) throws {
     self.inParts = inParts
     directory = try TemporaryDirectory()
     database = try Fixture.open(directory, inParts: inParts)
-    store = try Store.open(database, identity: Fixture.identity)
+    store = try Store.open(database, identity: Fixture.identity, format: format)
     writer = Fixture.writer(store, inParts: inParts)
     reader = try database.makeReader()
   }
@@ -47,12 +47,12 @@ final class Fixture {
   }
 
   /// Checkpoints, closes and opens again.
-  func reopen() throws {
+  func reopen(raisingTo format: StoreFormat = .copies) throws {
     try database.checkpoint()
     reader.free()
     database.close()
     database = try Fixture.open(directory, inParts: inParts)
-    store = try Store.open(database, identity: Fixture.identity)
+    store = try Store.open(database, identity: Fixture.identity, format: format)
     writer = Fixture.writer(store, inParts: inParts)
     reader = try database.makeReader()
   }
@@ -181,6 +181,14 @@ final class Fixture {
 
   func get(_ key: Bytes, revision: Int64 = 0) throws -> KeyValue? {
     try range(RangeSpec(key: key, revision: revision)).kvs.first
+  }
+}
+
+extension Database {
+  /// Checks every page and every entry.
+  func requireIntact(_ comment: Comment? = nil) throws {
+    try #require(try check().problems.isEmpty, comment)
+    try #require(storeProblem() == nil, comment)
   }
 }
 

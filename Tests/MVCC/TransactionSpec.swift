@@ -194,4 +194,26 @@ extension Fixture {
   ) -> (StoreWriter, WriteBatch, inout OutBuffer) throws(MVCCError) -> Void {
     { (writer, batch, out) throws(MVCCError) in try writer.transaction(batch, transaction, term: 7, into: &out) }
   }
+
+  /// Runs a transaction on the fast path. Nil if its only write does not qualify.
+  func guarded(_ spec: TxnSpec) throws -> TxnResult? {
+    let arena = Arena()
+    defer { withExtendedLifetime(arena) {} }
+    let transaction = arena.transaction(spec)
+    let action: GuardedWrite.Action
+    switch transaction.success[0] {
+    case .put(let command): action = .put(command)
+    case .deleteRange(let command): action = .delete(command)
+    default: return nil
+    }
+    let get = spec.failure.isEmpty ? nil : transaction.comparisons[0].key
+    guard let write = GuardedWrite(if: transaction.comparisons[0], then: action, elseGet: get) else { return nil }
+    return try TxnResult(try commit([Fixture.guarded(write)])[0].get())
+  }
+
+  private static func guarded(_ write: GuardedWrite) -> (StoreWriter, WriteBatch, inout OutBuffer) throws(MVCCError) ->
+    Void
+  {
+    { (writer, batch, out) throws(MVCCError) in try writer.transaction(batch, write, term: 7, into: &out) }
+  }
 }

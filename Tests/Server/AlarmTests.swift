@@ -232,13 +232,13 @@ extension RunningNode {
     let quota = Quota(options, used: 900)
     #expect(!quota.claim(100) && !quota.claim(.max) && quota.claim(40) && !quota.claim(60) && quota.claim(59))
     #expect(!quota.claim(1) && quota.claim(0), "what needs nothing always goes")
-    quota.release(59)
+    quota.release(Claim(bytes: 59))
     #expect(quota.claim(59))
-    quota.settle(99, used: 930)
+    quota.settle(Claim(bytes: 99), used: 930)
     #expect(!quota.claim(70) && quota.claim(69))
-    quota.settle(69, used: 2000)
+    quota.settle(Claim(bytes: 69), used: 2000)
     #expect(!quota.claim(1) && quota.claim(0))
-    quota.settle(0, used: 10)
+    quota.settle(Claim(bytes: 0), used: 10)
     #expect(quota.claim(989) && !quota.claim(1))
   }
 

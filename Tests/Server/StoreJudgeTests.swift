@@ -53,7 +53,7 @@ import Testing
       defer { database.close() }
       #expect(StoreValidator.problem(of: database)?.contains(text) == true)
       let file = directory.path + "/snapshot"
-      _ = try SnapshotStream(database, describe: StoreFields.describe).save(to: file)
+      _ = try SnapshotStream(database, prepare: StoreFields.prepare).save(to: file)
       let verified = #expect(throws: SnapshotError.self) { try StoreValidator.verify(SnapshotReader(file)) }
       #expect(verified.map { "\($0)".contains(text) } == true)
       let target = directory.path + "/restored"
@@ -67,7 +67,7 @@ import Testing
     let database = try Database.open(directory.path + "/member/db")
     #expect(StoreValidator.problem(of: database) == nil)
     let file = directory.path + "/snapshot"
-    _ = try SnapshotStream(database, describe: StoreFields.describe).save(to: file)
+    _ = try SnapshotStream(database, prepare: StoreFields.prepare).save(to: file)
     database.close()
     try StoreValidator.verify(SnapshotReader(file))
     _ = try SnapshotRestore.run(file, to: directory.path + "/restored")

@@ -365,7 +365,7 @@ struct BackupTests {
     database.close()
     try Database.restore(directory.file("snapshot"), to: directory.file("restored"), pageSize: 16384)
     let salvage = try Salvage(directory.file("db"))
-    _ = try salvage.backup(to: directory.file("salvaged"), describe: { _ in StoreInformation() })
+    _ = try salvage.backup(to: directory.file("salvaged"))
     #expect(salvage.losses == [])
     try Database.restore(directory.file("salvaged"), to: directory.file("again"))
     for name in ["compact", "restored", "again"] {
@@ -386,7 +386,7 @@ struct BackupTests {
     let salvage = try Salvage(path)
     #expect(
       failure { () throws(SnapshotError) in
-        _ = try salvage.backup(to: path, describe: { _ in StoreInformation() })
+        _ = try salvage.backup(to: path)
       } == .database(.inUse(path: path)))
     #expect(try read(path) == before)
     #expect(directory.names == ["db"])

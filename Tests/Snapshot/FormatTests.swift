@@ -54,7 +54,10 @@ struct FormatTests {
     said.index = 5
     said.term = 6
     said.membership = [7, 8, 9]
-    let stream = try SnapshotStream(database) { _ in said }
+    let stream = try SnapshotStream(database) {
+      $0.store = said
+      return nil
+    }
     _ = try stream.save(to: directory.file("snapshot"))
     #expect(try SnapshotReader(directory.file("snapshot")).header.store == said)
   }

@@ -27,7 +27,7 @@ struct SalvageTests {
       try write(bytes, path)
       let salvage = try Salvage(path)
       let copy = directory.file("saved\(round)")
-      _ = try salvage.backup(to: copy, describe: { _ in StoreInformation() })
+      _ = try salvage.backup(to: copy)
       try Database.restore(copy, to: copy + ".db")
       let restored = try openDatabase(copy + ".db")
       let found = try restored.contents()

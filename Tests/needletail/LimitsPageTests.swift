@@ -99,6 +99,8 @@ private func count(_ number: some BinaryInteger) -> String {
       // Sorted ranges may look at twice as many as others.
       "Keys per lock or election": count(2 * node.reads.inlineRecords),
       "Queued requests that scan many records": count(LongReads.waitingMax),
+      "Writes that wait for a check of the disk space": count(DeletionGate.waitingMax.count),
+      "Size of those writes": size(DeletionGate.waitingMax.bytes),
       "Total memory for ranges not sorted by key": size(Store.defaultSortLimit),
       "Database size in use": size(QuotaOptions.standardBytes),
       "Largest quota without a warning": size(QuotaOptions.suggestedBytesMax),

@@ -203,10 +203,10 @@ struct Calls {
     case .put:
       try server.put(body, reply: reply, by: caller, wakes: false)
       mustWake = true
-    case .deleteRange: try server.deleteRange(body, reply: reply, by: caller)
+    case .deleteRange: try server.deleteRange(body, view: view(), reply: reply, by: caller)
     case .compact: try server.compact(body, reply: reply, by: caller)
     case .leaseGrant: try server.grantLease(body, reply: reply, by: caller)
-    case .leaseRevoke: try server.revokeLease(body, reply: reply, by: caller)
+    case .leaseRevoke: try server.revokeLease(body, view: view(), reply: reply, by: caller)
     case .leaseKeepAlive, .leaseTimeToLive, .leaseLeases:
       try server.submitLeaseRequest(rpc, body, reply: reply, by: caller, wakes: false)
       mustWake = true
@@ -216,9 +216,10 @@ struct Calls {
     case .txn:
       let (limit, totals) = (atOnce, chain.metrics.operations)
       let hasResponded = try server.txn(
-        body, pin: { readView() }, reply: reply, by: caller, atOnce: limit, count: { totals.add($0) },
+        body, pin: { readView() }, reply: reply, by: caller, wakes: false, atOnce: limit, count: { totals.add($0) },
         into: &connection.pointee.output)
       if hasResponded { return .responded }
+      mustWake = true
     case .alarm:
       let hasResponded = try server.alarm(
         body, pin: { view() }, reply: reply, by: caller, into: &connection.pointee.output)

@@ -107,6 +107,9 @@ package struct MemberCore: ~Copyable {
     case .logReady: try log.reap(node, now_ns: now_ns, &effects)
     case .applied(let report): try take(report, &effects)
     case .applyStalled(let isStalled): store.isStalled = isStalled
+    case .spaceWanted:
+      try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: true, &effects)
+      do { try node.log.dropSpares() } catch { throw .log(error) }
     case .checkpointed(let index): retention.checkpointed(through: index)
     case .quotaExcess(let index): quotaAlarm.take(excessIndex: index)
     case .chunkWritten(let id, let failure): snapshots.chunkWritten(id, failure: failure, now_ns: now_ns, &effects)

@@ -9,7 +9,7 @@ package enum MemberEffect {
   case respond(ReplyAddress, status: UInt32, body: [UInt8])
   /// Counts proposals that the core has created as pending. Clients' proposals are counted at their admission.
   case charge(count: Int, bytes: Int)
-  case release(count: Int, bytes: Int, quota: Int)
+  case release(count: Int, bytes: Int, quota: Claim)
   case grantReads(ticket: UInt64)
   case authorize(MemberRequest)
   case serve(ServiceWork)

@@ -45,6 +45,8 @@ package enum MemberEvent: @unchecked Sendable {
   case applied(ApplyReport)
   /// The database's disk has become full, or has space again.
   case applyStalled(Bool)
+  /// A compaction or a deletion lacks disk space, but entries are still applied.
+  case spaceWanted
   case checkpointed(index: UInt64)
   /// The result of `QuotaExcess.update` has changed.
   case quotaExcess(index: UInt64)

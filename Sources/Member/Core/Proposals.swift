@@ -304,7 +304,7 @@ struct Proposals {
   func checkInvariants() {
     precondition(held.count == held.reduce(0) { sum, _ in sum + 1 })
     precondition(held.byteCount == held.reduce(0) { $0 + $1.pointee.byteCount })
-    precondition(held.claims == held.reduce(0) { $0 + $1.pointee.claim })
+    precondition(held.claims == held.reduce(into: Claim()) { $0 += $1.pointee.claim })
     var (count, hasClient) = (0, held.contains { $0.pointee.reply != nil })
     waiting.forEach { _, proposal in
       (count, hasClient) = (count + 1, hasClient || proposal.pointee.reply != nil)

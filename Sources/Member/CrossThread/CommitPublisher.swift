@@ -52,7 +52,10 @@ package final class CommitPublisher {
     publishUsage()
   }
 
-  @inline(__always) private func publishUsage(releasing claims: Int = 0) {
+  /// Call after a step of removal that has found no space.
+  package func requestSpace() { inbox.requestSpace() }
+
+  @inline(__always) private func publishUsage(releasing claims: Claim = Claim()) {
     let (used, isRemoving) = (applier.bytesInUse, status.isRemoving.load(ordering: .relaxed))
     quota.settle(claims, used: used)
     let index = excess.update(bytesInUse: used, isRemoving: isRemoving, hasAlarm: !status.alarms.kinds.isEmpty)

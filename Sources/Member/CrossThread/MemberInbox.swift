@@ -48,7 +48,8 @@ package final class MemberInbox: Sendable {
   /// Queues a command. Its one response comes through the sink. If this throws, the command was not queued, and the
   /// caller still owns its quota `claim`. If `wakes` is false, the caller must call `wake` soon.
   package func propose(
-    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Int = 0, wakes: Bool = true
+    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, reply: ReplyAddress?, claim: Claim = Claim(),
+    wakes: Bool = true
   ) throws(StatusError) {
     let now_ns = clock()
     do { try admit(Command.headSize + request.count, now_ns: now_ns) } catch {
@@ -63,7 +64,8 @@ package final class MemberInbox: Sendable {
 
   /// Queues a command with its proposer, who is authorized at apply time while authentication is enabled.
   package func propose(
-    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, by proposer: Proposer, reply: ReplyAddress?, claim: Int = 0,
+    _ tag: CommandTag, _ request: UnsafeRawBufferPointer, by proposer: Proposer, reply: ReplyAddress?,
+    claim: Claim = Claim(),
     wakes: Bool = true
   ) throws(StatusError) {
     guard proposer != .nobody else { return try propose(tag, request, reply: reply, claim: claim, wakes: wakes) }
@@ -114,6 +116,9 @@ package final class MemberInbox: Sendable {
   /// Drops the requests that have not reached a log or the leader yet. Each still gets one response. This is best
   /// effort: the request timeout drops them in any case.
   package func abandon(_ notice: AbandonedCalls.Notice) { _ = offer(.abandoned(notice), bytes: 0) }
+
+  /// Asks the core to give up the disk space that the WAL does not need.
+  package func requestSpace() { if status.replica == nil { _ = offer(.spaceWanted, bytes: 0) } }
 
   private func offer(_ event: MemberEvent, bytes: Int, wakes: Bool = true) -> Bool {
     let isTaken = mail.withLock { mail in

@@ -19,6 +19,7 @@ package struct RestoreOptions: Sendable {
   package var log: String?
   /// The restored member and its initial cluster.
   package var cluster = ClusterPlan()
+  package var format = StoreFormat.newest
 
   package init() {}
 
@@ -111,16 +112,23 @@ package enum SnapshotRestore {
     _ progress: ((SnapshotProgress) -> Bool)?
   ) throws(RecoveryError) -> UInt64 {
     do throws(SnapshotError) {
-      let found = try SnapshotReader(snapshot).header.words
+      let header = try SnapshotReader(snapshot).header
+      let (found, log) = (header.words, header.trees.firstIndex { $0.name == RowConverter.treeName })
       let format = found[StoreWord.format]
-      guard format == Store.format else {
+      guard StoreFormat(rawValue: format) != nil else {
         throw SnapshotError.library("not a snapshot of a server (store format \(format))")
       }
       let words = words(found, identity, options)
       _ = try Database.restore(
         snapshot, to: database, pageSize: nil, checksDigest: !options.skipsHashCheck, progress: progress,
-        check: StoreValidator.entryCheck
-      ) { _ in words }
+        check: StoreValidator.entryCheck,
+        filter: { (tree, key, value, loader) throws(SnapshotError) in
+          guard tree == log else { return try loader.add(tree: tree, key, value) }
+          try RowConverter(to: options.format, loader.geometry).convert(key, value) {
+            (key, value) throws(SnapshotError) in
+            try loader.add(tree: tree, key, value)
+          }
+        }, words: { _ in words })
       return words[StoreWord.revision]
     } catch {
       throw .snapshot(error)
@@ -136,16 +144,17 @@ package enum SnapshotRestore {
       if !options.skipsHashCheck { try EtcdSnapshot.checkDigest(snapshot) }
       source = try EtcdSnapshot(snapshot)
     } catch { throw .snapshot(error) }
-    let work = try EtcdImport(source, to: database, identity, progress)
+    let work = try EtcdImport(source, to: database, identity, options.format, progress)
     try work.run(options)
     return work.revision
   }
 
-  /// The snapshot's user words, with the new IDs and without an applied entry.
+  /// The snapshot's user words, with the new IDs and format, and without an applied entry.
   private static func words(_ found: [UInt64], _ identity: StoreIdentity, _ options: RestoreOptions) -> [UInt64] {
     var words = found
     words[StoreWord.clusterID] = identity.clusterID
     words[StoreWord.memberID] = identity.memberID
+    words[StoreWord.format] = options.format.rawValue
     words[StoreWord.appliedIndex] = 0
     words[StoreWord.appliedTerm] = 0
     if options.revisionBump > 0 {

@@ -4,8 +4,16 @@ import NeedletailMVCC
 import NeedletailSnapshot
 
 package enum StoreFields {
+  /// A server's snapshots have format 1, so that every release can read them.
+  package static func prepare(_ header: inout SnapshotHeader) -> EntryRewrite? {
+    header.store = describe(header.words)
+    guard header.words[StoreWord.format] == StoreFormat.links.rawValue else { return nil }
+    header.words[StoreWord.format] = StoreFormat.copies.rawValue
+    return EntryRewrite(tree: RowConverter.treeName, head: RowConverter.unlink)
+  }
+
   /// All fields are zero if the words do not belong to a server's store.
-  package static func describe(_ words: [UInt64]) -> StoreInformation {
+  private static func describe(_ words: [UInt64]) -> StoreInformation {
     var store = StoreInformation()
     guard words.count > StoreWord.format, words[StoreWord.format] != 0 else { return store }
     store.clusterID = words[StoreWord.clusterID]

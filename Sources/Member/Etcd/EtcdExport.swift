@@ -68,7 +68,9 @@ package final class EtcdExport {
     }
     let reader = try SnapshotReader(snapshot)
     let format = reader.header.words[StoreWord.format]
-    guard format == Store.format else { throw .library("not a snapshot of a server (store format \(format))") }
+    guard StoreFormat(rawValue: format) != nil else {
+      throw .library("not a snapshot of a server (store format \(format))")
+    }
     return reader
   }
 

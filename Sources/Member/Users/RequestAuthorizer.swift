@@ -150,7 +150,9 @@ package struct RequestAuthorizer {
       try read(request.key, request.rangeEnd)
     case .put: try authorize(PutCommand(PutRequestView(body)))
     case .deleteRange: try authorize(DeleteRangeCommand(DeleteRangeRequestView(body)))
-    case .txn: try authorize(Transaction(parsing: body, partsMax: partsMax))
+    case .txn:
+      if let write = GuardedWrite(body) { return try authorize(write) }
+      try authorize(Transaction(parsing: body, partsMax: partsMax))
     case .watch:
       if case .create(let request) = try WatchRequestView(body) { try authorize(request) } else { _ = try user() }
     case .leaseRevoke, .leaseKeepAlive: try writeKeys(of: LeaseRequest(body).id)
@@ -222,6 +224,15 @@ package struct RequestAuthorizer {
   private func authorize(_ command: DeleteRangeCommand) throws(StatusError) {
     try write(command.key, command.rangeEnd)
     if command.prevKV { try read(command.key, command.rangeEnd) }
+  }
+
+  private func authorize(_ write: GuardedWrite) throws {
+    _ = try current()
+    try read(write.key, UnsafeRawBufferPointer(start: nil, count: 0))
+    switch write.action {
+    case .put(let command): try authorize(command)
+    case .delete(let command): try authorize(command)
+    }
   }
 
   /// Authorizes both branches, whichever will run.

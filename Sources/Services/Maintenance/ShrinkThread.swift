@@ -128,6 +128,10 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
       for _ in 1..<tries where report.outcome == .needed {
         report = try database.shrink(readers_ms: readers_ms) { goesOn }
       }
+      if tries > 1, report.outcome == .shrunk, report.after > 2 * database.sizes.liveBytes + (4 << 20) {
+        // A reader that has since finished may have held the free pages at the start of the file.
+        report.after = try database.shrink(readers_ms: 0) { goesOn }.after
+      }
       // Shrinking made a newer state durable. Wake the checkpoint thread to report that state, which frees WAL segments
       // and completes physical compactions.
       requestCheckpoint()

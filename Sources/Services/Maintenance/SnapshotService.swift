@@ -190,7 +190,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
       throw StatusError(.resourceExhausted, "needletail: \(options.sessionsMax) snapshots are already in progress")
     }
     let stream: SnapshotStream
-    do { stream = try SnapshotStream(store.database, describe: StoreFields.describe) } catch { throw status(error) }
+    do { stream = try SnapshotStream(store.database, prepare: StoreFields.prepare) } catch { throw status(error) }
     let session = Session(stream, for: peer.flatMap { status.peers[$0] })
     sessions[stream.header.snapshotID] = session
     logger.info(

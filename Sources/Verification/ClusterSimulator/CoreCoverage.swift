@@ -57,7 +57,7 @@ package struct CoreCoverage: Sendable, Equatable {
       case .served: .served
       case .logReady: .logReady
       case .applied: .applied
-      case .applyStalled: .applyStalled
+      case .applyStalled, .spaceWanted: .applyStalled
       case .checkpointed: .checkpointed
       case .quotaExcess: .quotaExcess
       case .chunkWritten: .chunkWritten

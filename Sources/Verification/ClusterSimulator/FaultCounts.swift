@@ -2,7 +2,7 @@
 
 package struct FaultCounts: Sendable, Equatable {
   package enum Kind: Int, CaseIterable, Sendable {
-    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap, oldVersion
+    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap, oldVersion, formatRaised
     case partition, lopsidedPartition, clog, loss, dialFailure, bandwidthLimit, latency, heal, pause, skew
     case slowDisk, logError, shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, overlappingWrite
     case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
@@ -62,6 +62,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .gracefulStop: "graceful stops"
       case .interruptedBootstrap: "interrupted bootstraps"
       case .oldVersion: "starts with an earlier peer protocol"
+      case .formatRaised: "store formats raised"
       case .dialFailure: "one-way dial failures"
       case .bandwidthLimit: "bandwidth limits"
       case .latency: "runs with lasting latency"

@@ -63,6 +63,8 @@ extension SimulatedCluster {
     }
     if random.chance(perMille: 200) { try removeCompacted(rowsMax: 1 + random.below(20), process) }
     try checkQuota(member, process)
+    // Injected corruption is for the member to find.
+    if !member.isTreeDamaged { try process.tree.check() }
     return true
   }
 
@@ -72,6 +74,7 @@ extension SimulatedCluster {
     let publisher = process.publisher
     do { publisher.publishRemoval(isFinished: try !publisher.applier.removeCompacted(rowsMax: rowsMax)) } catch {
       guard case .storage(.noSpace) = error else { throw error }
+      publisher.requestSpace()
       return false
     }
     return true

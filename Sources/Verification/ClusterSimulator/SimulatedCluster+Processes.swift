@@ -70,13 +70,16 @@ extension SimulatedCluster {
     guard let directory = member.directory else { return }
     // Concurrent writes complete in any order.
     var order = random.fork()
+    var choice = order
     member.log.chooseCompletion = { order.below($0) }
     member.log.isEager = { [unowned member] in
       guard let process = member.process, process.writes.completed > 0 else { return false }
       process.writes.completed -= 1
       return true
     }
-    let tree = try TreeStack(member.pages, directory.identityFile)
+    let tree = try TreeStack(
+      member.pages, directory.identityFile, format: choice.chance(perMille: 350) ? .links : .copies)
+    if 1..<tree.store.format.rawValue ~= tree.database.durableWords[StoreWord.format] { faults[.formatRaised] += 1 }
     var runs: [AppliedRun] = []
     var recovery = Recovery(directory, tree.store, plan) { [unowned self] in note($0, of: member) }
     (recovery.logOptions, recovery.catchUpEntries) = (SimulatedMember.logOptions, options.catchUpEntries)

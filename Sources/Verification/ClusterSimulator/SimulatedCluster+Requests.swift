@@ -110,10 +110,10 @@ extension SimulatedCluster {
     }
     do {
       try command.body(for: request.number).withUnsafeBytes {
-        try process.inbox.propose(command.request.tag, $0, by: request.caller, reply: reply, claim: cost)
+        try process.inbox.propose(command.request.tag, $0, by: request.caller, reply: reply, claim: Claim(bytes: cost))
       }
     } catch {
-      process.quota.release(cost)
+      process.quota.release(Claim(bytes: cost))
       throw error
     }
   }

@@ -117,6 +117,7 @@ extension SimulatedCluster {
     if disaster == nil {
       try invariants.check(config: process.publisher.applier.members.config, at: index, of: member.description)
     }
+    if !member.isTreeDamaged { try process.tree.check() }
     try process.publisher.publishInstall()
     process.transfers.isReplaced = true
     faults[.snapshotInstalled] += 1

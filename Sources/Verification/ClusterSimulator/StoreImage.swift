@@ -11,18 +11,25 @@ struct StoreImage {
 
   init(bytes: [UInt8]) { self.bytes = bytes }
 
-  init(_ view: SnapshotView) throws {
+  /// Like a snapshot, an image has format 1.
+  init(_ view: SnapshotView, _ store: Store) throws {
+    let rows = RowConverter(to: .copies, store.geometry)
     var out: [UInt8] = []
     func append(_ field: some Collection<UInt8>) { out += [UInt8](number: UInt64(field.count)).suffix(2) + field }
-    for word in 0..<StoreWord.count { append([UInt8](number: view.word(word))) }
+    func append(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
+      append(key)
+      append(value)
+    }
+    for word in 0..<StoreWord.count {
+      append([UInt8](number: word == StoreWord.format ? StoreFormat.copies.rawValue : view.word(word)))
+    }
     for (place, name) in view.treeNames.enumerated() {
       append(name.utf8)
       var cursor = view.tree(TreeID(UInt8(place))).cursor()
       var isValid = try cursor.first()
       while isValid {
         let (key, value) = try cursor.entry
-        append(key)
-        append(value)
+        if name == RowConverter.treeName { rows.convert(key, value, append) } else { append(key, value) }
         isValid = try cursor.next()
       }
       // An empty field ends the tree, because no key is empty.

@@ -14,7 +14,7 @@ final class TreeStack {
   let store: Store
   private let reader: ReaderHandle
 
-  init(_ pages: SimulatedPageStore, _ file: IdentityFile) throws {
+  init(_ pages: SimulatedPageStore, _ file: IdentityFile, format: StoreFormat = .copies) throws {
     var options = DatabaseOptions()
     (options.membarrier, options.readersMax, options.savesAtClose) = (false, 8, false)
     options.mustExist = file.parts.contains(.tree)
@@ -23,7 +23,9 @@ final class TreeStack {
     do { database = try Database(store: pages, path: "simulated", options: options) } catch {
       throw RecoveryError.database(error)
     }
-    do { (store, reader) = (try Store.open(database, identity: file.store), try database.makeReader()) } catch {
+    do {
+      (store, reader) = (try Store.open(database, identity: file.store, format: format), try database.makeReader())
+    } catch {
       database.close()
       throw error
     }
@@ -112,11 +114,17 @@ final class TreeStack {
     return response
   }
 
-  /// Checks every page first, as a server does before it sends a snapshot.
-  func image() throws -> StoreImage {
+  /// Checks every page and every entry.
+  func check() throws {
     if let problem = try database.check().problems.first {
       throw DatabaseError.corrupt(page: problem.page, reason: problem.reason)
     }
-    return try reading(StoreImage.init)
+    if let problem = database.storeProblem() { throw problem }
+  }
+
+  /// Checks the store first, as a server does when it sends a snapshot.
+  func image() throws -> StoreImage {
+    try check()
+    return try reading { try StoreImage($0, store) }
   }
 }

@@ -1,4 +1,5 @@
 // The flag groups for the member, clustering and tuning, and the unsafe and Needletail-specific flags.
+import NeedletailMVCC
 import NeedletailMessages
 import NeedletailTransport
 
@@ -210,6 +211,17 @@ extension FlagTable {
       Flag(
         "checkpoint-mib", integer: \.node.checkpoint.bytes, in: 1...1 << 20, unit: 1 << 20,
         "Maximum MiB of writes between checkpoints."),
+      Flag(
+        "store-format", .text, "auto",
+        "Format of this member's history: 1, 2 or auto. Format 2 writes large values once, but releases before 0.6.0 "
+          + "cannot open it. auto keeps an existing directory's format, and gives a new one format 2.",
+        traits: .memberOnly
+      ) { text, options throws(FlagError) in
+        options.node.storeFormat = UInt64(text).flatMap(StoreFormat.init(rawValue:))
+        guard options.node.storeFormat != nil || text == "auto" else {
+          throw FlagError(description: "--store-format is one of auto, 1, 2, not '\(text)'")
+        }
+      },
       // With more than 100% slack, the file would qualify for shrinking.
       Flag(
         "experimental-backend-slack-percent", integer: \.slackPercent, in: 0...100,
