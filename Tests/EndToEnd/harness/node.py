@@ -280,9 +280,9 @@ class Node(Process):
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def restore(self, snapshot: Path) -> Self:
+    def restore(self, snapshot: Path, *flags: str) -> Self:
         names = ("name", "data-dir", "initial-cluster", "initial-advertise-peer-urls")
-        self.ctl("snapshot", "restore", str(snapshot), *(f"--{name}={self.settings[name]}" for name in names))
+        self.ctl("snapshot", "restore", str(snapshot), *(f"--{name}={self.settings[name]}" for name in names), *flags)
         return self
 
 

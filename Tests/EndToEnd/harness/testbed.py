@@ -82,20 +82,23 @@ class Testbed:
             node.bootstrap_flags = [initial_cluster(nodes)]
         return nodes
 
-    def start(self, nodes: Sequence[Node]) -> None:
-        """Starts a quorum of a planned cluster and waits until each of these members has published its client URLs."""
+    def start(self, nodes: Sequence[Node], *flags: str) -> None:
+        """Starts a quorum of a planned cluster and waits until each of these members has published its client URLs.
+
+        The flags apply to this start only.
+        """
         for node in nodes:
-            node.start()
+            node.start(*flags)
         names = {node.name for node in nodes}
         wait_for("published members", lambda: names <= {m["name"] for m in nodes[0].members() if m.get("clientURLs")})
         self._learn_ids(nodes[0].members())
         for node in nodes:
             node.read(b"any")
 
-    def bootstrap(self, count: int, program: Path | None = None) -> list[Node]:
+    def bootstrap(self, count: int, program: Path | None = None, flags: Sequence[str] = ()) -> list[Node]:
         """Starts a cluster and returns its members, the leader first."""
         nodes = self.plan(count, program)
-        self.start(nodes)
+        self.start(nodes, *flags)
         return leader_first(nodes)
 
     def add(self, through: Node, learner: bool = False, token: str = "") -> Node:

@@ -15,6 +15,7 @@ import pytest
 from harness.native import Client
 from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import DENIED, NOBODY
+from harness.values import FORMAT_1
 from harness.waiting import retrying
 
 from .procedures import FORCE, add_voter, agreed_history, remove_database, start_slow_rescue, transfer_leadership, write_everywhere
@@ -99,7 +100,7 @@ def test_rolling_upgrade_and_rollback(testbed: Testbed, old_release: Path) -> No
 
         # The new release fetches its first snapshot from a leader of the old one.
         joiner = testbed.add(third)
-        joiner.start()
+        joiner.start(FORMAT_1)
         joiner.read(b"any")
         nodes.append(joiner)
         serve_under(joiner, nodes, acknowledged)
@@ -232,7 +233,7 @@ def test_rollback_after_a_30_mib_write(testbed: Testbed, old_release: Path, is_k
     nodes = testbed.plan(3)
     for node in nodes:
         node.flags.append(LARGE_REQUESTS)
-    testbed.start(nodes)
+    testbed.start(nodes, FORMAT_1)
     acknowledged = write_30_mib(leader_first(nodes)[0])
     for node in nodes:
         node.flags.remove(LARGE_REQUESTS)
@@ -273,7 +274,7 @@ def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbe
 def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, release_since_0_3_0: Path) -> None:
     """Release 0.3.0 leaves the history file as it is, so the survivor's still names the abandoned history."""
     testbed.flags.append(NO_RECONFIG_CHECK)
-    survivor, *lost = nodes = testbed.bootstrap(3)
+    survivor, *lost = nodes = testbed.bootstrap(3, flags=[FORMAT_1])
     write_everywhere(nodes, b"before")
     abandoned = agreed_history(nodes)
     for node in nodes:
