@@ -8,6 +8,7 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest import mock
 
 from auth import GUARDED, SETUP, compare
 from harness import Programs, Report, main, optional_packages, skip_script
@@ -37,6 +38,13 @@ def outcome(call: Callable[..., object], *arguments: object, **more: object) -> 
         return str(error), json.loads(error.detail_text)
 
 
+def close(client: Any) -> None:
+    """etcd3's watcher reconnects forever, and can crash Python during its exit. Only the error of a closed channel ends it."""
+    with mock.patch("threading.excepthook"):
+        client.close()
+        client.watcher._callback_thread.join(30)
+
+
 def with_etcd3(port: int, files: Certificates) -> Seen:
     def connect(name: str, **user: str) -> Any:
         return etcd3.client("127.0.0.1", port, files["ca.pem"], files[f"{name}.key"], files[f"{name}.pem"], timeout=30, **user)
@@ -51,6 +59,7 @@ def with_etcd3(port: int, files: Certificates) -> Seen:
         yield f"{who}: range", [value for value, _ in client.get_prefix("m/")]
         yield f"{who}: transaction", client.replace("m/2", who, "new")
         yield f"{who}: another's key", [outcome(client.get, "x"), outcome(client.put, "x", ""), outcome(client.delete, "x")]
+        close(client)
 
 
 def with_etcd3gw(port: int, files: Certificates) -> Seen:
