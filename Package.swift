@@ -90,8 +90,10 @@ let package = Package(
     // YAML parsing, for the server's configuration file and the benchmark's matrix files.
     module("NeedletailYAML", dependencies: ["CYAML"]),
 
+    // The engine's descent from a root to a record.
+    .target(name: "CDescent", path: "Sources/CDescent"),
     // The storage engine and the WAL do not depend on each other.
-    module("NeedletailBackend", dependencies: ["CNeedletail", "NeedletailThreads"]),
+    module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailThreads"]),
     module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
 
     // Local reads: other processes read a replica's store.
@@ -259,7 +261,9 @@ let package = Package(
     tests("Threads", dependencies: ["CNeedletail", "NeedletailThreads"]),
     tests(
       "Backend",
-      dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport"]),
+      dependencies: [
+        "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport",
+      ]),
     tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"]),
     tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
     tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),

@@ -1,6 +1,6 @@
 // Compares the fast paths of gets, seeks and steps with the checked ones and with a dictionary.
 
-import CNeedletail
+import CDescent
 import Glibc
 import Synchronization
 import Testing

@@ -1,6 +1,6 @@
 // Lookups that begin at the reader's last leaf, compared with the checked path and with a dictionary.
 
-import CNeedletail
+import CDescent
 import Testing
 
 @testable import NeedletailBackend

@@ -1,6 +1,6 @@
 // What a page's first read verifies: see `LeafChecks`.
 
-import CNeedletail
+import CDescent
 import Testing
 
 @testable import NeedletailBackend

@@ -1,7 +1,7 @@
 // Compares single and batched gets with each other and with a dictionary. Also tests every variant of the key head
 // search that this CPU supports.
 
-import CNeedletail
+import CDescent
 import Foundation
 import Testing
 

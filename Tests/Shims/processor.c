@@ -1,7 +1,8 @@
 // Compares the processor-specific CRC-32C and page searches with their definitions. run.sh builds and runs this.
 #include <stdio.h>
 #include <stdlib.h>
-#include "needletail.h"
+#include "crc32c.h"
+#include "lookups.h"
 
 static void check(int holds, const char *what, size_t size) {
   if (holds) return;

@@ -6,8 +6,8 @@ cd "$(dirname "$0")"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-shim=../../Sources/Shims/CNeedletail
-build() { clang -O2 -Wall -Werror -Wno-nullability-completeness -I $shim/include processor.c $shim/lookups.c "$@"; }
+shims=../../Sources/Shims/CNeedletail descent=../../Sources/CDescent
+build() { clang -O2 -Wall -Werror -Wno-nullability-completeness -I $shims/include -I $descent/include processor.c $descent/lookups.c "$@"; }
 
 build -o "$out/native"
 "$out/native"

@@ -8,7 +8,6 @@
 //
 // A sync needs the last two and never the role, so it does not wait for an open update.
 
-import CNeedletail
 import Glibc
 import NeedletailThreads
 import Synchronization

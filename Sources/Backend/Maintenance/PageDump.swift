@@ -1,7 +1,5 @@
 // Prints a page. It reports corruption and trusts no field, so it works on any bytes.
 
-import CNeedletail
-
 package struct PageDump {
   private let page: UnsafeRawPointer
   private let number: UInt64

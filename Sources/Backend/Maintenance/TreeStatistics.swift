@@ -1,8 +1,6 @@
 // The depth, fill and size of each tree. They are read from a pinned snapshot, so unlike `check` this does not block
 // the writer.
 
-import CNeedletail
-
 /// The statistics of one tree in a snapshot.
 public struct TreeStatistics: Sendable, Equatable {
   /// The tree's name.

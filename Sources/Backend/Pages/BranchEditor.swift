@@ -1,6 +1,5 @@
 // Edits a branch in scratch memory, in place and without allocating.
 
-import CNeedletail
 import Glibc
 
 struct BranchEditor {

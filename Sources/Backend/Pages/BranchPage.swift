@@ -9,6 +9,7 @@
 // Counts have the width that always suffices: u16 over leaves, u32 one level up, u64 above.
 // Child i holds the keys in [separator i−1, separator i).
 
+import CDescent
 import CNeedletail
 
 struct BranchPage {

@@ -1,6 +1,5 @@
 // Editing a leaf in scratch memory: insert, remove, and rewriting entries into a page with another prefix.
 
-import CNeedletail
 import Glibc
 
 /// A value as a leaf stores it: its bytes, or the 16 bytes of an overflow reference.

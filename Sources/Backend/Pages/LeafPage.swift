@@ -8,7 +8,7 @@
 // A value length with the high bit set means an overflow reference instead of a value:
 //   u32 first page of the run · u32 crc32c of the value · u64 value length
 
-import CNeedletail
+import CDescent
 
 let leafEntryOverhead = 14  // head, slot, and the record's two lengths
 let overflowReferenceSize = 16

@@ -5,7 +5,6 @@
 // passes can be edited without checks: its lengths are valid, nothing overlaps, and its keys ascend. Readers check the
 // bounds of each record that they use, and so can do with less: see `LeafChecks`.
 
-import CNeedletail
 import Glibc
 
 extension PageGeometry {

@@ -11,6 +11,7 @@
 //
 // All integers are little-endian: native order on every machine we run on.
 
+import CDescent
 import CNeedletail
 
 /// A page number, or within a batch (`dirtyBit` set) the index of a scratch page without a number yet.

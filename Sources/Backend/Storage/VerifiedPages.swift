@@ -1,7 +1,6 @@
 // Which pages have been verified or written since the file was opened. A read tests the page's bit, and so verifies the
 // checksum only once for each page and open. The test is cheap: the bit's address is known before the page arrives.
 
-import CNeedletail
 import Glibc
 import Synchronization
 

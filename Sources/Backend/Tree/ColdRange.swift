@@ -3,7 +3,7 @@
 //
 // This only loads pages. The scan itself reports any corruption.
 
-import CNeedletail
+import CDescent
 
 /// What a scan is going to read.
 package struct ScanExtent {

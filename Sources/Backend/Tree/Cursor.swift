@@ -1,6 +1,7 @@
 // A position in a tree, moving in key order in both directions. It keeps the path from the root, so a step costs O(1)
 // amortised and touches one page.
 
+import CDescent
 import CNeedletail
 import Glibc
 

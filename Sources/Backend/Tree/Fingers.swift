@@ -1,6 +1,6 @@
-// Where one reader's last lookups have ended, so that keys in order need no descent. The C shim's fingers.h uses them.
+// Where one reader's last lookups have ended, so that keys in order need no descent. CDescent/fingers.h uses them.
 
-import CNeedletail
+import CDescent
 
 /// A reader's state for one tree.
 struct Finger {

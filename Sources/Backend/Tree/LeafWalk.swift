@@ -1,7 +1,7 @@
 // Walks ahead of a cursor from leaf to leaf, and reads only the branches. It ends at corruption, which the cursor
 // reports when it gets there.
 
-import CNeedletail
+import CDescent
 
 struct LeafWalk {
   private let source: PageSource

@@ -13,8 +13,6 @@
 // Long keys with the same first bytes form a group, whose labels ascend in key order. A new key gets a label between
 // those of its neighbours. `WriteBatch+LongKeys` handles the case that none is free.
 
-import CNeedletail
-
 /// The maximum key length, for any page size.
 let longKeyMax = 16 << 20
 let labelSize = 8

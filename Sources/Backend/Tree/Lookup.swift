@@ -1,8 +1,9 @@
-// The fast path of gets, for one key or many. Its descent is in the C shim's lookups.c.
+// The fast path of gets, for one key or many. Its descent is in CDescent/lookups.c.
 //
 // It handles a published tree with intact pages. Other cases fall back to `TreeView.getChecked`, which repeats the
 // descent and reports every error.
 
+import CDescent
 import CNeedletail
 
 extension TreeView {

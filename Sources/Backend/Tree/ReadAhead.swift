@@ -3,8 +3,6 @@
 // The kernel's read-ahead follows the file's order, which updates make differ from the keys' order. A scan instead
 // requests the next leaves from their parents, and the next overflow values from their leaves.
 
-import CNeedletail
-
 /// How far to read ahead, in pages. It grows with what the scan has used, so a short scan wastes few reads.
 struct ScanWindow {
   private var used = 0

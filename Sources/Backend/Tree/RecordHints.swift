@@ -1,9 +1,9 @@
 // Remembers how gets reached their keys. A hint chooses among children whose separators share the key's head, and
-// locates the record, so that a get compares one key and waits for its leaf once. The C shim's hints.h has its fields.
+// locates the record, so that a get compares one key and waits for its leaf once. CDescent/hints.h has its fields.
 //
 // A hint never decides a result (see lookups.c), so writers invalidate no hints, and any thread may write them.
 
-import CNeedletail
+import CDescent
 import Glibc
 import Synchronization
 

@@ -1,6 +1,6 @@
 // A tree as a snapshot shows it: point lookups and order statistics.
 
-import CNeedletail
+import CDescent
 
 /// A read-only tree at one snapshot. Trivial: copying it costs nothing and keeps nothing alive; it is valid while the
 /// reader that made it stays pinned.

@@ -1,6 +1,5 @@
 // Loading sorted input: appends entries without a descent for each.
 
-import CNeedletail
 import Glibc
 
 extension WriteBatch {

@@ -1,7 +1,5 @@
 // Relocates pages for a shrink. Copy-on-write moves every page that a batch touches.
 
-import CNeedletail
-
 extension WriteBatch {
   /// Relocates the tree page `id`. Does nothing if it is not part of a tree, or has no key.
   ///

@@ -4,7 +4,6 @@
 // verified in full, by itself and against its ancestors. Corruption therefore neither misleads an edit nor gets a valid
 // checksum, even if it is an intact page in the wrong position.
 
-import CNeedletail
 import Glibc
 
 extension WriteBatch {

@@ -1,5 +1,5 @@
 // For benchmarks only. A switch in the engine would be tested at every search. This instead changes the data behind
-// __builtin_cpu_supports (CNeedletail/heads.h), which the compiler's runtime initializes before main.
+// __builtin_cpu_supports (CDescent/include/heads.h), which the compiler's runtime initializes before main.
 #include "processor.h"
 
 #if defined(__x86_64__)

@@ -1,6 +1,6 @@
 // A named tree without lifetime checks, for callers in other languages.
 
-import CNeedletail
+import CDescent
 
 /// The entries of one named tree, packed or not. Trivial, and valid as long as its view.
 package struct TreeSlice {

@@ -9,7 +9,6 @@
 // A writer that needs space meanwhile takes the tail back (`allocatePages` undoes step 1, and growth undoes step 4),
 // and the file keeps its size. A crash between two steps leaves a valid file that is longer than necessary.
 
-import CNeedletail
 import Glibc
 import NeedletailThreads
 

@@ -3,8 +3,6 @@
 #pragma once
 #include "memory.h"
 #include "crc32c.h"
-#include "heads.h"
-#include "lookups.h"
 #include "files.h"
 #include "forks.h"
 #include "faults.h"

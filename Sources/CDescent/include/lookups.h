@@ -1,4 +1,5 @@
 // The fast descent of gets, batched gets and seeks. Sources/Backend/Tree/Lookup.swift calls it.
+// docs/internals/engine.md explains the algorithm; in the code, begin with descent.h.
 #pragma once
 #include "heads.h"
 #include <stdbool.h>

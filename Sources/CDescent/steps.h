@@ -48,10 +48,14 @@ typedef struct {
 
 enum { HEADER = 32, LINE = 64, BLOCK = 16, OVERFLOW_FLAG = 0x8000, OVERFLOW_BYTES = 16 };
 
-NT_INLINE long level_of(const uint8_t *page) { return page[17]; }
-NT_INLINE long count_of(const void *page) { return u16(page + 20); }
-NT_INLINE long prefix_of(const void *page) { return u16(page + 22); }
-NT_INLINE long upper_of(const void *page) { return u32(page + 24); }
+/// The offsets of a header's fields, and the types of pages, as in Sources/Backend/Pages/PageHeader.swift.
+enum { NUMBER_AT = 4, TYPE_AT = 16, LEVEL_AT = 17, COUNT_AT = 20, PREFIX_AT = 22, UPPER_AT = 24 };
+enum { LEAF = 1, BRANCH = 2 };
+
+NT_INLINE long level_of(const uint8_t *page) { return page[LEVEL_AT]; }
+NT_INLINE long count_of(const void *page) { return u16(page + COUNT_AT); }
+NT_INLINE long prefix_of(const void *page) { return u16(page + PREFIX_AT); }
+NT_INLINE long upper_of(const void *page) { return u32(page + UPPER_AT); }
 NT_INLINE const uint64_t *branch_heads(const void *page, long n) { return page + ((HEADER + n / BLOCK * 8 + 63) & ~63); }
 NT_INLINE const uint64_t *leaf_heads(const void *page) { return page + HEADER; }
 
@@ -90,7 +94,8 @@ NT_INLINE bool enter(Pages *pages, Lookup *lookup, long level) {
   const uint32_t id = lookup->id;
   const long n = count_of(page), prefix = prefix_of(page);
   const bool fits = level ? is_searchable(pages, n) : HEADER + n * 10 + prefix <= pages->size;
-  if (unlikely(u32(page + 4) != id) || unlikely(u16(page + 16) != (level ? 2 | level << 8 : 1)) ||
+  // One load covers the type and the level.
+  if (unlikely(u32(page + NUMBER_AT) != id) || unlikely(u16(page + TYPE_AT) != (level ? BRANCH | level << 8 : LEAF)) ||
       unlikely(!fits) || unlikely(prefix > lookup->length))
     return end(lookup, NT_UNUSUAL);
   lookup->count = n, lookup->heads = level ? branch_heads(page, n) : leaf_heads(page);
