@@ -20,8 +20,9 @@ extension Trait where Self == ConditionTrait {
 
 private func withStore<Value>(_ body: (FilePageStore) throws -> Value) throws -> Value {
   let directory = try TemporaryDirectory()
-  let store = try FilePageStore.open(
-    directory.file("folios"), create: true, readOnly: false, reservation: 1 << 30, hugePages: .always)
+  var options = DatabaseOptions()
+  options.reservation = 1 << 30
+  let store = try FilePageStore.open(directory.file("folios"), as: .writer, options, hugePages: .always)
   defer { store.close() }
   return try body(store)
 }

@@ -8,7 +8,6 @@
 //
 // A sync needs the last two and never the role, so it does not wait for an open update.
 
-import Glibc
 import NeedletailThreads
 import Synchronization
 
@@ -17,6 +16,7 @@ import Synchronization
 /// An ordered key-value store in one file, with any number of concurrent readers and one writer at a time.
 public final class Database: @unchecked Sendable {
   let path: String
+  let mode: AccessMode
   package let geometry: PageGeometry
   let store: any PageStore
   /// Nil unless the store is a file on a disk.
@@ -24,7 +24,7 @@ public final class Database: @unchecked Sendable {
   let readers: ReaderTable
   /// For `read`.
   let readerPool = ReaderPool { $0.assumingMemoryBound(to: ReaderState.self).deinitialize(count: 1).deallocate() }
-  /// Nil unless writers take turns.
+  /// Nil unless the mode is `turnWriter`.
   let turns: WriterTurns?
   let storeID: UInt64
   package let sizes = DatabaseSizes()
@@ -52,62 +52,33 @@ public final class Database: @unchecked Sendable {
 
   // MARK: Opening
 
-  /// Opens the database file at `path`. By default, a missing file is created.
-  ///
-  /// The file is locked: a conflicting open, from this process or another, throws `inUse`. `DatabaseOptions.shared`
-  /// admits readers beside a writer. After a crash, the database opens at its last checkpoint, which is the state saved
-  /// by the last `sync`, durable update or `close`.
-  public static func open(
-    _ path: String, _ options: DatabaseOptions = DatabaseOptions()
-  ) throws(DatabaseError) -> Database {
-    try open(path, options, nil)
-  }
-
-  static func open(
-    _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?
-  ) throws(DatabaseError) -> Database {
-    Forks.delay()
-    defer { Forks.allow() }
-    var options = options
-    if options.immutable { options.readOnly = true }
-    if options.takesTurns { (options.shared, options.takesTurns) = (true, !options.readOnly) }
-    // With turns, readers pin through shared memory with a real fence, so `membarrier` is of no use.
-    if options.takesTurns { options.membarrier = false }
-    let (store, participant) = try openFile(path, options, inherited)
-    do throws(DatabaseError) {
-      return try Database(store, participant, path: path, options: options, savesAtClose: options.savesAtClose)
-    } catch {
-      participant?.abandon()
-      store.close()
-      throw error
-    }
-  }
-
   /// Opens the database in `store`, or creates one if the store is empty. After an error the caller must close the
   /// store, which may already be closed. Without `savesAtClose`, closing acts as a crash: only checkpoints survive.
   package convenience init(
     store: any PageStore, path: String, options: DatabaseOptions, savesAtClose: Bool = false
   ) throws(DatabaseError) {
-    try self.init(store, nil, path: path, options: options, savesAtClose: savesAtClose)
+    let mode: AccessMode = options.readOnly ? .reader : .writer
+    try self.init(store, nil, path: path, mode: mode, options: options, savesAtClose: savesAtClose)
   }
 
-  private init(
-    _ store: any PageStore, _ participant: Participant?, path: String, options: DatabaseOptions, savesAtClose: Bool
+  /// `Database+Open.swift` has the steps before and after this one.
+  init(
+    _ store: any PageStore, _ participant: Participant?, path: String, mode: AccessMode, options: DatabaseOptions,
+    savesAtClose: Bool
   ) throws(DatabaseError) {
+    assert(mode.isShared == (participant != nil))
     self.store = store
     cache = (store as? FilePageStore)?.cache
-    self.path = path
-    self.options = options
+    (self.path, self.mode, self.options) = (path, mode, options)
     // Opening makes many small allocations, and its bitmaps grow with the file. Under `ulimit -v`, the mapping of the
     // file has just needed more room than that.
     if MemoryLimit.data != nil { try Allocation.checkRoom(3 * Allocation.smallAllocations + Int(store.size >> 12)) }
-    let opened = try Self.createOrRecover(store, participant, path: path, options: options)
+    let opened = try Self.createOrRecover(store, participant, path: path, mode: mode, options: options)
     geometry = opened.geometry
     storeID = opened.meta.storeID
     checkpointer = Checkpointer(store: store, geometry: opened.geometry, regionBytes: options.regionBytes)
-    let follows = participant != nil && (options.readOnly || options.takesTurns)
-    let bytesMax = options.readOnly ? store.size : store.capacity
-    let pagesMax = follows ? Follower.pagesMax(geometry) : min(bytesMax >> geometry.shift, UInt64(dirtyBit))
+    let bytesMax = mode.isReadOnly ? store.size : store.capacity
+    let pagesMax = mode.follows ? Follower.pagesMax(geometry) : min(bytesMax >> geometry.shift, UInt64(dirtyBit))
     let tables = try ReadTables(
       geometry, fileSize: store.size, pagesMax: pagesMax, newest: opened.meta.transaction, options)
     self.tables = tables
@@ -118,50 +89,30 @@ public final class Database: @unchecked Sendable {
     Snapshot.fill(first, from: opened.meta, limit: PageID(opened.free.pages), names: names)
     first.pointee.base = store.base
     var (follower, turns): (Follower?, WriterTurns?)
-    if follows, let participant, let file = store as? FilePageStore {
+    if mode.follows, let participant, let file = store as? FilePageStore {
       // The writer and the readers remap the file under different locks, so each has its own mapping.
-      let mapped = options.takesTurns ? try file.readOnlyMapping(path: path, options) : file
+      let mapped = mode == .turnWriter ? try file.readOnlyMapping(path: path, options) : file
       follower = Follower(participant, store: mapped, path: path, geometry: geometry, tables: tables)
-      if options.takesTurns { turns = WriterTurns(participant, file) }
+      if mode == .turnWriter { turns = WriterTurns(participant, file) }
     }
     self.turns = turns
+    // With turns, readers pin through shared memory with a real fence, so `membarrier` is of no use.
     readers = ReaderTable(
-      capacity: options.readersMax, first: first, membarrier: options.membarrier, participant: participant,
-      follower: follower)
+      capacity: options.readersMax, first: first, membarrier: options.membarrier && mode != .turnWriter,
+      participant: participant, follower: follower)
     space = opened.free
     writer = Writer(
       published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
-      sharedFormat: SharedFormat(opened, isShared: participant != nil))
+      sharedFormat: SharedFormat(opened, isShared: mode.isShared))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self
     turns?.background.attach(self)
-    try start(from: opened, readOnly: options.readOnly)
-    self.savesAtClose = savesAtClose && !options.readOnly
+    try start(from: opened)
+    self.savesAtClose = savesAtClose && !mode.isReadOnly
     _ = OpenDatabases.forkHandlers
     if self.savesAtClose { OpenDatabases.add(self) }
-  }
-
-  private func start(from opened: Recovered, readOnly: Bool) throws(DatabaseError) {
-    if opened.isOtherMetaInvalid, !readOnly, turns == nil, !mutant(.olderCheckpointTrusted) {
-      try verifyFallbackCheckpoint()
-    }
-    if let participant = readers.participant, participant.isFirst { exportCheckpoint(to: participant) }
-    readers.follower?.expectCopyUp()
-    if readOnly || turns != nil {
-      if readOnly { writer.latch = DatabaseError.readOnlyCause }
-      // Claims a block of slots, which makes this process visible to `SharingReport`.
-      if readers.follower != nil { try makeReader().free() }
-    } else {
-      writer.unsettled = opened.meta
-      // On a full disk reads still work, and the first write tries again.
-      do throws(DatabaseError) { try settle() } catch {
-        guard case .noSpace = error else { throw error }
-      }
-    }
-    readers.participant?.admitOthers()
-    publishStatistics(&writer)
   }
 
   // MARK: Locks
@@ -226,7 +177,7 @@ public final class Database: @unchecked Sendable {
 
   /// The tree of that name in the published snapshot. A tree keeps its id for as long as the database is open.
   package func tree(named name: String) -> TreeID? {
-    if readers.follower != nil { return try? withPin { $0.tree(named: name) } }
+    if mode.follows { return try? withPin { $0.tree(named: name) } }
     return withWriter { TreeNames.tree(named: name, in: $0.names.list) }
   }
 

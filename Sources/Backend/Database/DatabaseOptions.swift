@@ -78,4 +78,10 @@ public struct DatabaseOptions: Sendable {
 
   /// Creates the default options.
   public init() {}
+
+  var requestedMode: AccessMode {
+    if immutable { return .immutable }
+    if readOnly { return shared || takesTurns ? .sharedReader : .reader }
+    return takesTurns ? .turnWriter : shared ? .sharedWriter : .writer
+  }
 }

@@ -89,7 +89,7 @@ extension Database {
     result.reusableBytes = UInt64(space.reusablePages) << shift
     result.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
     noted.withLock { $0 = result }
-    if let exporter = writer.exporter, turns == nil || writer.turn.isHeld {
+    if let exporter = writer.exporter, mode != .turnWriter || writer.turn.isHeld {
       exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)
     }
     sizes.note(result)

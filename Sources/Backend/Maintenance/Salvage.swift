@@ -29,7 +29,7 @@ package final class Salvage {
 
   /// The file must have no writer. Throws `inUse`, `noValidMeta`, `notADatabase` or `io`.
   package init(_ path: String) throws(DatabaseError) {
-    let store = try FilePageStore.open(path, create: false, readOnly: true, reservation: 0, hugePages: .never)
+    let store = try FilePageStore.open(path, as: .reader, DatabaseOptions(), hugePages: .never)
     do throws(DatabaseError) {
       let reader = try DirectReader(store, bypassesCache: false)
       // Pass `.max` as the size, so that a truncated file is accepted. `chooseMeta` is done with each buffer before the

@@ -299,7 +299,7 @@ extension Database {
   /// count free pages.
   public func check() throws(DatabaseError) -> CheckReport {
     try checkOutsideUpdate()
-    if readers.follower != nil { return try withPin { checkTrees(of: $0.snapshot, base: $0.base).report } }
+    if mode.follows { return try withPin { checkTrees(of: $0.snapshot, base: $0.base).report } }
     return try withRole { (writer) throws(DatabaseError) in
       if writer.isClosed { throw .closed }
       return checkWhole()

@@ -8,51 +8,48 @@ extension Database {
   static func openFile(
     _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?
   ) throws(DatabaseError) -> (FilePageStore, Participant?) {
-    guard options.readOnly, !options.immutable else {
-      return try openFile(path, options, inherited, participates: options.shared && !options.immutable)
+    let requested = options.requestedMode
+    guard requested == .reader || requested == .sharedReader else {
+      return try openFile(path, as: requested, options, inherited)
     }
-    if !options.shared, !FileLock.requiresSharing(path) {
-      do { return try openFile(path, options, inherited, participates: false) } catch {
+    if requested == .reader, !FileLock.requiresSharing(path) {
+      do { return try openFile(path, as: .reader, options, inherited) } catch {
         // A writer may have begun to share the file meanwhile.
         guard case .inUse = error, FileLock.requiresSharing(path) else { throw error }
       }
     }
-    do { return try openFile(path, options, inherited, participates: true) } catch {
+    do { return try openFile(path, as: .sharedReader, options, inherited) } catch {
       if options.mustParticipate { throw error }
       switch error {
       case .io(_, EACCES, _), .io(_, EPERM, _), .io(_, EROFS, _), .noSpace: break
-      case .io(_, ENOTSUP, _) where !options.shared: break
+      case .io(_, ENOTSUP, _) where requested == .reader: break
       default: throw error
       }
       // This reader cannot pin through PATH-shm, so open the file unshared, which excludes writers. That is necessary
       // even on a read-only mount, because the file may be writable through another mount.
-      return try openFile(path, options, inherited, participates: false)
+      return try openFile(path, as: .reader, options, inherited)
     }
   }
 
   private static func openFile(
-    _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?, participates: Bool
+    _ path: String, as mode: AccessMode, _ options: DatabaseOptions, _ inherited: InheritedFiles?
   ) throws(DatabaseError) -> (FilePageStore, Participant?) {
     var participant: Participant?
     var hugePages = options.hugePages ? HugePages.processSetting : .never
-    let isWriter = !options.readOnly && !options.takesTurns
     func attach(descriptor: Int32, lock: FileLock) throws(DatabaseError) -> Bool {
       participant = try Participant.attach(
-        path, descriptor: descriptor, lock: lock, isWriter: isWriter, mayFormat: !options.readOnly, inherited: inherited
-      )
+        path, descriptor: descriptor, lock: lock, isWriter: mode.isSoleWriter, mayFormat: !mode.isReadOnly,
+        inherited: inherited)
       guard let shared = participant?.memory[.hugePages] else { return false }
       // Readers follow the writer, because it has to write into the folios that they create.
-      if isWriter { shared.relaxed = hugePages.word }
+      if mode.isSoleWriter { shared.relaxed = hugePages.word }
       if hugePages == .auto { hugePages = HugePages.Setting(word: shared.relaxed) }
       return true
     }
     do throws(DatabaseError) {
       let store = try FilePageStore.open(
-        path, create: options.create && !options.mustExist, readOnly: options.readOnly,
-        reservation: options.reservation, hugePages: hugePages, reservesAhead: options.reservesAhead,
-        isImmutable: options.immutable, takesTurns: options.takesTurns, inherited: inherited,
-        locking: participates ? attach : nil)
-      if !participates, inherited == nil { SharedFile.noteReplacement(of: path) }
+        path, as: mode, options, hugePages: hugePages, inherited: inherited, locking: mode.isShared ? attach : nil)
+      if !mode.isShared, inherited == nil { SharedFile.noteReplacement(of: path) }
       return (store, participant)
     } catch {
       participant?.abandon()
@@ -63,17 +60,17 @@ extension Database {
   /// Returns the state at which a participant opens. A reader that joins other participants takes it from shared
   /// memory, because the writer may be rewriting the meta and bitmap pages.
   static func recover(
-    _ store: any PageStore, path: String, as participant: Participant, readOnly: Bool
+    _ store: any PageStore, path: String, as participant: Participant, follows: Bool
   ) throws(DatabaseError) -> Recovered {
     let memory = participant.memory
     if participant.isFirst {
       let opened = try recover(store, path: path)
       // If a first writer lacks the exclusive `flock`, a read-only open that does not participate holds it. Reject the
       // writer then, unless the file already has the shared format.
-      guard readOnly || participant.isExclusive || opened.sharedSlots == [true, true] else { throw .inUse(path: path) }
+      guard follows || participant.isExclusive || opened.sharedSlots == [true, true] else { throw .inUse(path: path) }
       return opened
     }
-    guard readOnly else { return try recover(store, path: path, beside: memory) }
+    guard follows else { return try recover(store, path: path, beside: memory) }
     let exported = memory.exported
     let geometry = try PageGeometry(pageSize: Int(truncatingIfNeeded: memory[.pageSize].relaxed))
     var meta = Meta(checkpoint: 0, transaction: exported.transaction, pages: 0, storeID: memory[.storeID].relaxed)

@@ -18,7 +18,8 @@ struct InheritedFiles {
     if descriptor < 0 {
       // Prefer the parent's descriptor. A mapping of the lock's own would let this process's children keep its locks
       // after it is killed.
-      let source = !store.isImmutable && lock.covers(store.descriptor) ? store.descriptor : lock.borrowedDescriptor
+      let source =
+        store.mode != .immutable && lock.covers(store.descriptor) ? store.descriptor : lock.borrowedDescriptor
       descriptor = fcntl(source, F_DUPFD_CLOEXEC, 0)
     }
     guard descriptor >= 0 else {
@@ -48,9 +49,9 @@ extension Database {
   package func reopen() throws(DatabaseError) -> Database {
     assert(!home.isHere)
     var options = options
-    (options.create, options.shared) = (false, options.shared || readers.participant != nil)
+    (options.create, options.shared) = (false, options.shared || mode.isShared)
     let shared = readers.participant?.file
-    guard let file = store as? FilePageStore, file.lock.hasSpare, options.readOnly || shared?.lock.hasSpare != false
+    guard let file = store as? FilePageStore, file.lock.hasSpare, mode.isReadOnly || shared?.lock.hasSpare != false
     else { throw .io(operation: "reopen \(path)", errno: EBADF, offset: 0) }
     let database = try Self.open(path, options, InheritedFiles(store: file, shared: shared))
     closeInheritedDescriptors()

@@ -17,14 +17,15 @@ extension SharingReport {
         ? "is already open for writing, without sharing: close it there first"
         : "is already open read-only, without sharing: close it there first"
     }
+    let mode = options.requestedMode
     guard let writer = report.writer else {
-      return options.shared
+      return mode.isShared
         ? "is already open read-only in a process that does not share it: close it there first"
         : "is already open in reader processes: open it shared, or close it there first (see needletail db readers)"
     }
     let state = "is already open for writing in process \(writer.pid) (\(writer.command))"
-    if options.immutable { return state + ", which excludes checks and immutable opens: close it there first" }
-    return options.readOnly ? needsAccess : state + ": close it there first, or open it read-only"
+    if mode == .immutable { return state + ", which excludes checks and immutable opens: close it there first" }
+    return mode.isReadOnly ? needsAccess : state + ": close it there first, or open it read-only"
   }
 
   private static let needsAccess = "is shared, which needs write access to its -shm file: grant that to this user"

@@ -22,7 +22,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let initialSize: UInt64
   /// An immutable store borrows the descriptor of `lock`. It never maps the file again, and so needs no separate one.
   let descriptor: Int32
-  let isImmutable: Bool
+  let mode: AccessMode
   let lock: FileLock
   @exclusivity(unchecked) private var mapping: FileMapping
   /// The writable mapping, or nil if all writes use system calls.
@@ -67,13 +67,15 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Takes the locks on the file that `descriptor` and `lock` have open. False if that file no longer has its path.
   typealias Locking = (_ descriptor: Int32, _ lock: FileLock) throws(DatabaseError) -> Bool
 
-  /// Opens `path`, creating it when `create`. Without `locking`, a writer excludes all others and a reader all writers.
+  /// Opens `path`. A shared `mode` needs `locking`. Without it, a writer excludes all others and a reader all writers.
   /// `hugePages` is evaluated after `locking`, which may learn the setting from another process.
   static func open(
-    _ path: String, create: Bool, readOnly: Bool, reservation: UInt64, hugePages: @autoclosure () -> HugePages.Setting,
-    reservesAhead: Bool = false, isImmutable: Bool = false, takesTurns: Bool = false, inherited: InheritedFiles? = nil,
-    locking: Locking? = nil
+    _ path: String, as mode: AccessMode, _ options: DatabaseOptions, hugePages: @autoclosure () -> HugePages.Setting,
+    inherited: InheritedFiles? = nil, locking: Locking? = nil
   ) throws(DatabaseError) -> FilePageStore {
+    assert(mode.isShared == (locking != nil))
+    let readOnly = mode.isReadOnly
+    let create = options.create && !options.mustExist && !readOnly
     // The kernel would ignore everything from the zero byte on.
     guard !path.utf8.contains(0) else { throw .io(operation: "open \(path)", errno: EINVAL, offset: 0) }
     for _ in 0..<openAttemptsMax {
@@ -85,17 +87,16 @@ final class FilePageStore: PageStore, @unchecked Sendable {
         if lock == nil { lock = try openLock(path, readOnly: readOnly) }
         // If the file was replaced after `descriptor` was opened, the lock would protect another file.
         if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
-          if locking == nil { try lockUnshared(lock, path: path, readOnly: readOnly, isImmutable: isImmutable) }
+          if locking == nil { try lockUnshared(lock, path: path, mode: mode) }
           let fileSystem = FileSystem(of: descriptor)
           // Reopen on overlayfs, because a writer may have copied the file up before the locks were taken.
           if readOnly, fileSystem == .overlay { try Overlay.reopen(descriptor, path: path, lock: lock) }
           // Any writer that finds the file empty syncs its directory, because the creator may have lost the race for
           // the lock.
-          if !readOnly, create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
+          if create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
           return try FilePageStore(
-            descriptor: descriptor, lock: lock, path: path, readOnly: readOnly, reservation: reservation,
-            fileSystem: fileSystem, hugePages: HugePages(hugePages(), on: fileSystem), reservesAhead: reservesAhead,
-            isImmutable: isImmutable, takesTurns: takesTurns, canGrow: !readOnly || locking != nil)
+            descriptor: descriptor, lock: lock, path: path, mode: mode, options: options, fileSystem: fileSystem,
+            hugePages: HugePages(hugePages(), on: fileSystem))
         }
       } catch {
         Glibc.close(descriptor)
@@ -112,7 +113,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Nil if another process has created the file meanwhile.
   private static func openFile(_ path: String, create: Bool, readOnly: Bool) throws(DatabaseError) -> Int32? {
     var descriptor = NeedletailBackend.open(path, (readOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
-    if descriptor < 0, errno == ENOENT, create, !readOnly {
+    if descriptor < 0, errno == ENOENT, create {
       descriptor = NeedletailBackend.open(path, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL, 0o600)
       let code = errno
       if descriptor >= 0 {
@@ -134,14 +135,12 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  private static func lockUnshared(_ lock: FileLock, path: String, readOnly: Bool, isImmutable: Bool)
-    throws(DatabaseError)
-  {
-    do { try lock.takeFlock(readOnly ? .shared : .exclusive) } catch {
+  private static func lockUnshared(_ lock: FileLock, path: String, mode: AccessMode) throws(DatabaseError) {
+    do { try lock.takeFlock(mode.isReadOnly ? .shared : .exclusive) } catch {
       // An immutable open proceeds on a file system without locks, because no writer can open the file there.
-      guard isImmutable, error.isUnsupported else { throw DatabaseError(error, path: path) }
+      guard mode == .immutable, error.isUnsupported else { throw DatabaseError(error, path: path) }
     }
-    if readOnly {
+    if mode.isReadOnly {
       // Excludes a shared writer. A file system without such locks has none.
       do { try lock.lock(byte: 0, .shared) } catch { if case .busy = error { throw .inUse(path: path) } }
     } else if lock.hasParticipants {
@@ -151,10 +150,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
 
   private init(
-    descriptor: Int32, lock: FileLock, path: String, readOnly: Bool, reservation: UInt64, fileSystem: FileSystem,
-    hugePages: HugePages, reservesAhead: Bool, isImmutable: Bool = false, takesTurns: Bool = false,
-    owner: FilePageStore? = nil, canGrow: Bool = true
+    descriptor: Int32, lock: FileLock, path: String, mode: AccessMode, options: DatabaseOptions,
+    fileSystem: FileSystem, hugePages: HugePages, owner: FilePageStore? = nil
   ) throws(DatabaseError) {
+    let (readOnly, reservesAhead) = (mode.isReadOnly, options.reservesAhead)
     var status = stat()
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
     guard status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
@@ -162,24 +161,24 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     // Initialize `zeros` now, while forks are delayed (`Forks`).
     if !readOnly { _ = Self.zeros }
     size = UInt64(status.st_size)
-    self.descriptor = isImmutable ? lock.borrowedDescriptor : descriptor
+    self.descriptor = mode == .immutable ? lock.borrowedDescriptor : descriptor
     initialSize = reservesAhead ? UInt64(FileMapping.alignment) : 64 << 10
-    (self.lock, self.isImmutable, ownsFile, mayHaveHoles) = (lock, isImmutable, owner == nil, takesTurns)
+    (self.lock, self.mode, ownsFile, mayHaveHoles) = (lock, mode, owner == nil, mode == .turnWriter)
     (self.fileSystem, self.hugePages) = (fileSystem, hugePages)
     // Stores are cheaper than calls on a kernel without large folios too.
     let stores =
       hugePages.setting != .never && !readOnly && fileSystem.overwritesInPlace && FileMapping.addressSpaceLimit == nil
-      && Self.ensureBlocksAllocated(descriptor, takesTurns ? 0 : size)
+      && Self.ensureBlocksAllocated(descriptor, mode == .turnWriter ? 0 : size)
     dirty = DirtyFolios(canConfirm: stores)
     window = reservesAhead ? StoreWindow() : nil
-    var wanted = max(reservation, size * 2)
+    var wanted = max(options.reservation, size * 2)
     var share = FileMapping.share(of: wanted, size: size)
     if !reservesAhead, let limit = FileMapping.addressSpaceLimit {
       wanted = min(wanted, limit / 2)
       share = FileMapping.aligned(min(wanted, FileMapping.limitedShare(size: size, readOnly: readOnly)))
     }
     // A large reservation needs page tables of its own, which a short program would notice.
-    if !canGrow { share = size }
+    if readOnly, !mode.isShared { share = size }
     (mapping, self.stores) = try FileMapping.reserve(descriptor, size: size, wanted: share, writable: stores)
     // If the kernel granted less than the share, a later remap would not get more.
     capacity = mapping.capacity < share ? mapping.capacity : max(mapping.capacity, wanted)
@@ -193,7 +192,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
-    if isImmutable { Glibc.close(descriptor) }
+    if mode == .immutable { Glibc.close(descriptor) }
   }
 
   private func adviseNewMapping() {
@@ -457,8 +456,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// Returns a read-only store for the same file. It must be closed before this one.
   func readOnlyMapping(path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore {
     try FilePageStore(
-      descriptor: descriptor, lock: lock, path: path, readOnly: true, reservation: options.reservation,
-      fileSystem: fileSystem, hugePages: hugePages, reservesAhead: options.reservesAhead, owner: self)
+      descriptor: descriptor, lock: lock, path: path, mode: .sharedReader, options: options, fileSystem: fileSystem,
+      hugePages: hugePages, owner: self)
   }
 
   /// For a writer whose turn begins. Any part of the file may hold data now, so none is filled with zeros.
@@ -522,7 +521,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   func closeDescriptors() {
     guard exchange(&ownsFile, with: false) else { return }
     cache?.close()
-    if !isImmutable { Glibc.close(descriptor) }
+    if mode != .immutable { Glibc.close(descriptor) }
     lock.release()
   }
 }

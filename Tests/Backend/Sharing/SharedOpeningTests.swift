@@ -16,9 +16,7 @@ struct SharedOpeningTests {
 
   /// Releases 0.1.0 and 0.2.0 take the `flock` and nothing else.
   private func earlierReader() throws -> Database {
-    let database = try FilePageStore.open(
-      fixture.path, create: false, readOnly: true, reservation: 0, hugePages: .never
-    ) {
+    let database = try FilePageStore.open(fixture.path, as: .sharedReader, DatabaseOptions(), hugePages: .never) {
       _, lock in (try? lock.takeFlock(.shared)) != nil
     }
     var options = DatabaseOptions()

@@ -104,7 +104,7 @@ extension Database {
     try writer.checkWritable()
     // Skip the checkpoint unless this process holds the turn or is starting one, because another process may be
     // writing. A turn that has failed to start leaves no update to save.
-    guard turns == nil || writer.turn.isHeld || writer.unsettled != nil else { return nil }
+    guard mode != .turnWriter || writer.turn.isHeld || writer.unsettled != nil else { return nil }
     let snapshot = readers.current
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
     guard force || transaction != writer.checkpoints.durable else { return nil }
@@ -171,6 +171,6 @@ extension Database {
     }
     if !mutant(.failedCheckpointForgotten) { writer.fail(error) }
     // Unpin the checkpoint, so that the turn can end. That is safe, because a latched writer reuses no page.
-    if turns != nil { writer.checkpoints.forgetInFlight() }
+    if mode == .turnWriter { writer.checkpoints.forgetInFlight() }
   }
 }

@@ -81,7 +81,7 @@ extension Database {
   private func closeFile() {
     // A pin of the final, empty snapshot does not keep the file open. In a follower every pin does: its readers never
     // pin the final snapshot, whose number may equal that of a real snapshot.
-    guard readers.pinned().allSatisfy({ $0 == publishedTransaction && readers.follower == nil }) else { return }
+    guard readers.pinned().allSatisfy({ $0 == publishedTransaction && !mode.follows }) else { return }
     readers.follower?.releaseBlocks()
     readers.participant?.detach()
     closeStores()

@@ -17,14 +17,14 @@ extension Database {
   }
 
   static func createOrRecover(
-    _ store: any PageStore, _ participant: Participant?, path: String, options: DatabaseOptions
+    _ store: any PageStore, _ participant: Participant?, path: String, mode: AccessMode, options: DatabaseOptions
   ) throws(DatabaseError) -> Recovered {
     let isNew =
       participant?.isFirst != false && (mutant(.unfinishedCreationKept) ? store.size == 0 : isUnfinished(store))
     if isNew, options.mustExist { throw .notADatabase(path: path) }
-    if isNew, !options.readOnly { try format(store, pageSize: options.pageSize) }
+    if isNew, !mode.isReadOnly { try format(store, pageSize: options.pageSize) }
     guard let participant else { return try recover(store, path: path) }
-    return try recover(store, path: path, as: participant, readOnly: options.readOnly || options.takesTurns)
+    return try recover(store, path: path, as: participant, follows: mode.follows)
   }
 
   /// A writer that may follow a crash begins a new range of transaction numbers, so that the numbers of lost batches are

@@ -106,7 +106,7 @@ package struct ReaderPool: ~Copyable, @unchecked Sendable {
     // Idle threads must not use up a small reader table.
     let limit = database.readers.capacity / 2
     // Other processes cannot borrow spares that have shared slots.
-    reserve(reader, limit: limit, spares: min(limit / 2, database.readers.follower == nil ? .max : 256))
+    reserve(reader, limit: limit, spares: min(limit / 2, database.mode.follows ? 256 : .max))
     return state
   }
 

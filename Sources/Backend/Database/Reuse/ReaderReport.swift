@@ -24,7 +24,7 @@ extension Database {
     // A forked child must not take the role, because its holder may exist only in the parent.
     guard home.isHere else { return [] }
     return withRole { writer in
-      guard !writer.isClosed, readers.follower == nil else { return [] }
+      guard !writer.isClosed, !mode.follows else { return [] }
       let published = readers.current.pointee.transaction.load(ordering: .relaxed)
       var reports: [ReaderReport] = []
       func add(_ slot: Int, _ transaction: UInt64, process: Int32?) {

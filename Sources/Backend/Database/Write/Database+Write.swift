@@ -55,7 +55,7 @@ extension Database {
       // The process may have forked since `beginBatch`.
       try checkHome()
       lockWriter()
-      if batch.isChanged { try publish(defersExport: syncs && turns != nil && !mutant(.exportsBeforeSync)) }
+      if batch.isChanged { try publish(defersExport: syncs && mode == .turnWriter && !mutant(.exportsBeforeSync)) }
     } catch {
       abortBatch()
       throw error

@@ -51,7 +51,7 @@ package final class WriteBatch {
   ) {
     initialBudget =
       options.batchBytes.map { SpillBudget(dirtyBytes: $0, pageSize: geometry.pageSize) }
-      ?? SpillBudget(bytes: options.readOnly ? 0 : options.updateMemory, pageSize: geometry.pageSize)
+      ?? SpillBudget(bytes: options.requestedMode.isReadOnly ? 0 : options.updateMemory, pageSize: geometry.pageSize)
     spillBudget = initialBudget
     self.verified = verified
     meter = MissMeter(cache)
