@@ -126,19 +126,28 @@ private struct Reads {
   // MARK: The Swift API
 
   func run(_ call: UInt8, _ keys: [[UInt8]], _ tree: Tree) {
-    guard call % 5 != 0 else { return attempt { try tree.get(list(keys)) { check(value: $1) } } }
+    guard call % 7 != 0 else { return attempt { try tree.get(list(keys)) { check(value: $1) } } }
     for key in keys {
       attempt {
-        switch call % 5 {
+        switch call % 7 {
         case 1: check(value: try tree.get(key))
         case 2: _ = try tree.contains(key)
         case 3: _ = try tree.rank(of: key)
+        case 4: try finish(tree.entries(withPrefix: Array(key.dropLast(2)), reversed: call & 8 != 0))
+        case 5: try finish(tree.entries(from: key, to: keys[0], reversed: call & 8 != 0))
         default:
           var cursor = tree.cursor()
           guard try cursor.seek(key), try call & 8 == 0 ? cursor.next() : cursor.previous() else { return }
           if let entry = try cursor.entry() { check(value: entry.value) }
         }
       }
+    }
+  }
+
+  private func finish(_ entries: consuming Entries) throws {
+    while let entry = try entries.next() {
+      Self.sink = entry.key.withUnsafeBytes { Array($0) }
+      check(value: entry.value)
     }
   }
 }

@@ -26,6 +26,8 @@ public final class Database: @unchecked Sendable {
   let readerPool = ReaderPool { $0.assumingMemoryBound(to: ReaderState.self).deinitialize(count: 1).deallocate() }
   /// Nil unless the mode is `turnWriter`.
   let turns: WriterTurns?
+  /// Nil unless writers take turns, or a writer has a `syncInterval`.
+  let backgroundSync: BackgroundSync?
   let storeID: UInt64
   package let sizes = DatabaseSizes()
   let tables: ReadTables
@@ -96,6 +98,7 @@ public final class Database: @unchecked Sendable {
       if mode == .turnWriter { turns = WriterTurns(participant, file) }
     }
     self.turns = turns
+    backgroundSync = mode.isReadOnly ? nil : BackgroundSync(interval: options.syncInterval, turns?.lock)
     // With turns, readers pin through shared memory with a real fence, so `membarrier` is of no use.
     readers = ReaderTable(
       capacity: options.readersMax, first: first, membarrier: options.membarrier && mode != .turnWriter,
@@ -108,7 +111,7 @@ public final class Database: @unchecked Sendable {
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self
-    turns?.background.attach(self)
+    backgroundSync?.attach(self)
     try start(from: opened)
     self.savesAtClose = savesAtClose && !mode.isReadOnly
     _ = OpenDatabases.forkHandlers

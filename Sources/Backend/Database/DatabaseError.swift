@@ -92,6 +92,12 @@ extension DatabaseError: CustomStringConvertible {
     if case .io(let operation, ENOMEM, _) = self { operation.hasPrefix(Self.allocationPrefix) } else { false }
   }
 
+  private static var intervalPrefix: String { "invalid `syncInterval` of " }
+
+  static func invalidSyncInterval(_ interval: Duration) -> DatabaseError {
+    .io(operation: "\(intervalPrefix)\(interval)", errno: EINVAL, offset: 0)
+  }
+
   package static let replaced = sharing("the database", ESTALE)
   static let turnTimedOut = sharing("the database", ETIMEDOUT)
 
@@ -106,6 +112,8 @@ extension DatabaseError: CustomStringConvertible {
       "\(operation): another process has been opening or closing it for 5 seconds, and may be stopped; try again"
     case .io(let operation, ENOTSUP, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): it is on a network or FUSE file system; move it to a local one, or open it unshared"
+    case .io(let operation, EINVAL, _) where operation.hasPrefix(Self.intervalPrefix):
+      "\(operation): expected a positive duration, or nil. To sync every update, pass `.durable` to `update`"
     case .io(let operation, _, _) where isOutOfMemory:
       "\(operation): raise that limit, or use smaller values and transactions"
     case .io(let operation, let errno, 0): "\(operation) failed: \(systemMessage(errno)) (errno \(errno))"

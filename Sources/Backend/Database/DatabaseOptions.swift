@@ -35,6 +35,12 @@ public struct DatabaseOptions: Sendable {
   public var takesTurns = false
   /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`.
   public var immutable = false
+  /// How long a published update may wait before a background thread starts to sync it. This bounds what a crash or a
+  /// signal can lose, without making any update wait for the disk.
+  ///
+  /// With nil, a sole writer's updates become durable only at a `sync`, a durable update or `close`. A writer that takes
+  /// turns never waits for more than a second. If the interval is not positive, opening throws `io` with `EINVAL`.
+  public var syncInterval: Duration?
   /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
   /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction

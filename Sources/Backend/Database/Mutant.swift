@@ -108,6 +108,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case markKeptAfterExit
   case grownFileNotCovered
   case lackOfPagesIgnored
+  case syncThreadEndsEarly
 }
 
 #if Mutants

@@ -37,6 +37,8 @@ extension Database {
     /// Set when the writer of a shared database has completed `settle`.
     var exporter: Exporter?
     var turn = TurnState()
+    /// Whether the thread of `BackgroundSync` is going to look at the published snapshot again.
+    var hasSyncThread = false
 
     @inline(__always) mutating func checkWritable() throws(DatabaseError) {
       if isClosed { throw .closed }

@@ -127,16 +127,34 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 
   @_lifetime(borrow self)
   @inline(never) private func findTree(_ name: String) throws(DatabaseError) -> Tree {
-    let view = place.pointee.handle.view(of: snapshot)
-    guard let slice = try view.slice(named: name) else {
-      try view.checkOpen()
-      throw .noSuchTree(name)
-    }
+    guard let slice = try findSlice(name) else { throw .noSuchTree(name) }
     guard slice.packedID == 0 else {
       return _overrideLifetime(try Tree(view: slice.view, packedID: slice.packedID), borrowing: self)
     }
-    place.pointee.known.keep(slice.view, name, in: snapshot)
     return _overrideLifetime(Tree(view: slice.view), borrowing: self)
+  }
+
+  /// A get for `NeedletailTables`, in which a missing tree is empty.
+  package func get(_ key: UnsafeRawBufferPointer, inTree name: String) throws(DatabaseError) -> UnsafeRawBufferPointer?
+  {
+    try slice(named: name)?.get(key)
+  }
+
+  /// As `tree`, but nil for a missing tree, and without counting a packed tree's entries.
+  @inline(__always) package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
+    guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
+    if let known = place.pointee.known.view(name, in: snapshot) { return TreeSlice(view: known, packedID: 0) }
+    return try findSlice(name)
+  }
+
+  @inline(never) private func findSlice(_ name: String) throws(DatabaseError) -> TreeSlice? {
+    let view = place.pointee.handle.view(of: snapshot)
+    guard let slice = try view.slice(named: name) else {
+      try view.checkOpen()
+      return nil
+    }
+    if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, in: snapshot) }
+    return slice
   }
 
   /// Returns the names of all trees: the first 48 in order of creation, then the others in the order of their UTF-8
@@ -182,6 +200,7 @@ public struct Tree: ~Escapable {
   }
 
   private var place: TreePlace { TreePlace(id: containerTree, packedID: packedID) }
+  @inline(__always) var slice: TreeSlice { TreeSlice(view: view, packedID: packedID) }
 
   /// Returns the value of `key` as a view into the mapped file, or nil if the key is absent. O(log n), without locking
   /// or allocating. The bytes may be unaligned. Throws `corrupt`.
@@ -289,7 +308,7 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   }
 }
 
-/// Views of the key and the value at a cursor's position.
+/// Views of an entry's key and value, from a scan or a cursor.
 public struct TreeEntry: ~Escapable {
   /// The entry's key.
   public let key: RawSpan
@@ -297,7 +316,7 @@ public struct TreeEntry: ~Escapable {
   public let value: RawSpan
 
   @_lifetime(immortal)
-  fileprivate init(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+  init(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
     self.key = _overrideLifetime(RawSpan(_unsafeBytes: key), copying: ())
     self.value = _overrideLifetime(RawSpan(_unsafeBytes: value), copying: ())
   }

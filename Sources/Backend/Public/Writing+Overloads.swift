@@ -101,25 +101,25 @@ extension Update {
   }
 
   /// Deletes the entry for the UTF-8 bytes of `key`. Returns false if it was absent.
-  @_disfavoredOverload
+  @_disfavoredOverload @discardableResult
   public func delete(_ key: String, in tree: TreeName) throws(DatabaseError) -> Bool {
     try delete(key.utf8.span.bytes, in: tree)
   }
 
   /// Deletes the entry for `key`. Returns false if it was absent.
-  @_disfavoredOverload
+  @_disfavoredOverload @discardableResult
   public func delete(_ key: [UInt8], in tree: TreeName) throws(DatabaseError) -> Bool {
     try delete(key.span.bytes, in: tree)
   }
 
   /// Deletes the keys from `from` (inclusive) to `to` (exclusive), as UTF-8 bytes, and returns their number.
-  @_disfavoredOverload
+  @_disfavoredOverload @discardableResult
   public func delete(from: String, to: String, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     try delete(from: from.utf8.span.bytes, to: to.utf8.span.bytes, in: tree)
   }
 
   /// Deletes the keys from `from` (inclusive) to `to` (exclusive) and returns their number.
-  @_disfavoredOverload
+  @_disfavoredOverload @discardableResult
   public func delete(from: [UInt8], to: [UInt8], in tree: TreeName) throws(DatabaseError) -> UInt64 {
     try delete(from: from.span.bytes, to: to.span.bytes, in: tree)
   }

@@ -2,8 +2,8 @@
 
 /// The guarantee that holds when `update` returns.
 public enum Durability: Sendable {
-  /// The update is visible to readers and becomes durable at the next `sync`, durable update or `close`. A crash before
-  /// then can lose the whole update, but never a part of it.
+  /// The update is visible to readers and becomes durable at the next `sync`, durable update or `close`, or after
+  /// `DatabaseOptions.syncInterval`. A crash before then can lose the whole update, but never a part of it.
   case published
   /// The update is visible to readers and synced to disk. If writers take turns, readers see it only after the sync.
   case durable
@@ -48,6 +48,7 @@ public struct Update: ~Copyable, ~Escapable {
   }
 
   /// Deletes `key`. Returns false if it was absent. O(log n). Throws `corrupt`.
+  @discardableResult
   public func delete(_ key: RawSpan, in tree: TreeName) throws(DatabaseError) -> Bool {
     try batch.delete(key, in: batch.place(of: tree))
   }
@@ -56,11 +57,13 @@ public struct Update: ~Copyable, ~Escapable {
   ///
   /// Whole subtrees are removed at once, so the cost depends on the number of pages rather than entries. Throws
   /// `corrupt`, and then deletes nothing.
+  @discardableResult
   public func delete(from: RawSpan, to: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
     try batch.delete(from: from, to: to, in: batch.place(of: tree))
   }
 
   /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
+  @discardableResult
   public func deleteAll(in tree: TreeName) throws(DatabaseError) -> UInt64 {
     try batch.deleteAll(in: batch.place(of: tree))
   }
@@ -142,6 +145,21 @@ public struct Update: ~Copyable, ~Escapable {
       if case .noSuchTree = error {} else { batch.fail(error) }
       return 0
     }
+  }
+}
+
+/// For `NeedletailTables`, whose reads and deletions must not create a tree.
+extension Update {
+  /// Changes with every edit. A `TreeSlice` and its cursors are valid until then.
+  package var edits: UInt64 { batch.edits }
+
+  package func existingTree(_ name: String) throws(DatabaseError) -> TreeName? {
+    try batch.place(named: name).map { TreeName(name: name, place: $0, treeSlotGeneration: batch.catalog.generation) }
+  }
+
+  package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
+    guard let place = try batch.place(named: name) else { return nil }
+    return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
   }
 }
 

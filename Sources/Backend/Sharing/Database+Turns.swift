@@ -16,13 +16,11 @@ final class WriterTurns {
   let participant: Participant
   let store: FilePageStore
   let lock: TurnLock
-  let background: BackgroundSync
   /// One thread at a time takes the turn. Taken before the role, so a sync must not wait for it.
   let taking = Lock()
 
   init(_ participant: Participant, _ store: FilePageStore) {
     (self.participant, self.store, lock) = (participant, store, TurnLock(participant))
-    background = BackgroundSync(lock)
   }
 }
 
@@ -33,7 +31,6 @@ struct TurnState {
   /// does not end while this is nonzero.
   var reservations = 0
   var hasWritten = false
-  var hasSyncThread = false
   /// Whether the `Handover` lists all pages that the reclaimer held when this turn began.
   var isListed = false
   /// The file's marks at the end of this process's last turn. Nil if the state in memory cannot be resumed.
@@ -73,14 +70,10 @@ extension Database {
     turns.lock.noteUpdate(isOpen: true)
   }
 
-  /// Under the writer lock, after an update. `syncs`: the caller is about to make it durable.
-  /// Returns true if the caller must sync, because no background thread can be started. Other writers wait until then.
-  @inline(never) func leaveTurn(_ turns: WriterTurns, syncs: Bool) -> Bool {
+  /// Under the writer lock, after an update.
+  @inline(never) func leaveTurn(_ turns: WriterTurns) {
     turns.lock.noteUpdate(isOpen: false)
     endTurnIfIdle(&writer)
-    guard !syncs else { return false }
-    scheduleSync(turns, &writer)
-    return writer.turn.isHeld && !writer.turn.hasSyncThread
   }
 
   /// Takes the turn and increments `reservations`. The turn is kept until the caller decrements that count.
@@ -201,11 +194,6 @@ extension Database {
 
   // MARK: The end of a turn
 
-  /// Whether a checkpoint has anything to save. A latched writer can save nothing more.
-  private func needsSync(_ writer: inout Writer) -> Bool {
-    writer.latch == nil && (publishedTransaction != writer.checkpoints.durable || writer.checkpoints.hasOldFormat)
-  }
-
   /// Ends the turn unless it is reserved, an update is open, or updates are yet to be synced.
   func endTurnIfIdle(_ writer: inout Writer) {
     guard let turns, writer.turn.isHeld, writer.checkpoints.inFlight == nil, !needsSync(&writer) else { return }
@@ -237,13 +225,6 @@ extension Database {
     try checkpointLocked()
   }
 
-  /// Starts the background sync thread if the turn is held. If no thread can be started, the next update tries again.
-  func scheduleSync(_ turns: WriterTurns, _ writer: inout Writer) {
-    guard writer.turn.isHeld else { return }
-    guard !writer.turn.hasSyncThread else { return }
-    writer.turn.hasSyncThread = turns.background.start()
-  }
-
   /// Makes the updates of other processes durable, which this process can see as well as its own.
   func syncOtherWriters(upTo newest: UInt64 = .max, until end_ns: UInt64 = .max) throws(DatabaseError) {
     guard let turns, !mutant(.otherWritersNotSynced) else { return }
@@ -258,21 +239,6 @@ extension Database {
     try checkpoint()
     if newest == 0, let turns { newest = turns.lock.exportedTransaction }
     try syncOtherWriters(upTo: newest, until: monotonicNanoseconds() + patience_ns)
-  }
-
-  /// Runs a checkpoint for the background thread. Returns false if that thread is no longer needed. If an error latches
-  /// the writer, the next update reports it.
-  func syncInBackground() -> Bool {
-    Forks.delay()
-    defer { Forks.allow() }
-    try? checkpoint()
-    return withWriter { writer in
-      endTurnIfIdle(&writer)
-      // An open update ends the turn or schedules the next sync itself.
-      writer.turn.hasSyncThread =
-        writer.turn.isHeld && !writer.isClosed && (writer.batchPhase == .closed || needsSync(&writer))
-      return writer.turn.hasSyncThread
-    }
   }
 
   // MARK: Closing

@@ -108,9 +108,14 @@ extension Cursor {
 
   /// How many entries of this leaf, from the current one on, are known to be smaller than `key`.
   package func entriesInLeaf(below key: UnsafeRawBufferPointer) -> Int {
-    guard let bytes = key.baseAddress, key.count <= tree.source.keyMax else { return 0 }
+    key.count <= tree.source.keyMax ? max(0, placeInLeaf(of: key) &- position.index) : 0
+  }
+
+  /// How many entries of this leaf are smaller than `key`, which is not a long key.
+  @inline(__always) func placeInLeaf(of key: UnsafeRawBufferPointer) -> Int {
+    guard let bytes = key.baseAddress else { return 0 }
     let order = compareToPrefix(key, UnsafeRawBufferPointer(start: leaf.prefix, count: leaf.prefixLength))
-    guard order == 0 else { return order > 0 ? leaf.count &- position.index : 0 }
-    return max(0, leaf.search(bytes, key.count, pageSize: tree.source.pageSize).index &- position.index)
+    guard order == 0 else { return order > 0 ? leaf.count : 0 }
+    return leaf.search(bytes, key.count, pageSize: tree.source.pageSize).index
   }
 }

@@ -66,7 +66,7 @@ struct CleanCloseTests {
 
   @Test func aWritersAtexitCheckpointCountsAsACleanCloseEvenWhileAReaderHasTheFileOpen() throws {
     let (database, reader) = (try fixture.turnTaker(), try fixture.reader())
-    database.turns?.background.stop()
+    database.backgroundSync?.stop()
     try database.write(generations: 2...2)
     #expect(database.saveAtExit() == nil)
     database.die()

@@ -14,7 +14,7 @@ struct DeferredExportTests {
     fixture = try SharedFixture()
     writer = try fixture.turnTaker(crashes: true)
     // The tests run every checkpoint themselves.
-    writer.turns?.background.stop()
+    writer.backgroundSync?.stop()
     try writer.write(generations: 1...1)
     try writer.sync()
     reader = try fixture.reader()

@@ -138,11 +138,11 @@ extension Database {
   @Test func syncFailsIfAnotherWriterOfTheFileHasUnsyncedCommitsAndAFailedFdatasync() throws {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
-    first.turns?.background.stop()
+    first.backgroundSync?.stop()
     try first.write(generations: 1...1)
     let open = try first.beginWrite()
     first.withWriter { $0.fail(.io(operation: "fdatasync", errno: EIO, offset: 0)) }
-    #expect(!first.syncInBackground())
+    #expect(!first.syncInBackground().continues)
     #expect(throws: DatabaseError.self) { try second.sync() }
     open.abort()
     #expect(throws: DatabaseError.self) { try second.sync() }

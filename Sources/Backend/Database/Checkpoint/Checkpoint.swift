@@ -65,7 +65,7 @@ extension Database {
     try mutant(.syncNeedsRole) ? checkOutsideUpdate() : checkHome()
     checkpointer.lock.lock()
     defer { checkpointer.lock.unlock() }
-    defer { if let turns { withWriter { finishCheckpoint(turns, &$0) } } }
+    defer { if case .some = backgroundSync { withWriter(finishCheckpoint) } }
     try settleLocked()
     try checkpointLocked(force: force)
   }
@@ -76,10 +76,10 @@ extension Database {
     try replaceOldFormat()
   }
 
-  private func finishCheckpoint(_ turns: WriterTurns, _ writer: inout Writer) {
+  private func finishCheckpoint(_ writer: inout Writer) {
     endTurnIfIdle(&writer)
-    // Schedule a retry if a full disk may have failed the checkpoint. The turn ends only when its updates are durable.
-    if store.rejectsOverwrites { scheduleSync(turns, &writer) }
+    // Schedule a retry if a full disk may have failed the checkpoint. A turn ends only when its updates are durable.
+    if store.rejectsOverwrites { scheduleSync(&writer) }
   }
 
   /// An earlier release opens the newest checkpoint whose format it knows. After a format upgrade, the older meta page

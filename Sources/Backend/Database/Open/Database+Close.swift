@@ -35,7 +35,7 @@ extension Database {
     guard !role.isMine else { return .inUse(path: path) }
     // Take the role first, so that syncs continue while this waits for an open update.
     return role.holding {
-      turns?.background.stop()
+      backgroundSync?.stop()
       return withAllLocks(closeLocked)
     }
   }

@@ -15,6 +15,7 @@ extension Database {
   static func open(
     _ path: String, _ options: DatabaseOptions, _ inherited: InheritedFiles?
   ) throws(DatabaseError) -> Database {
+    if let interval = options.syncInterval, interval <= .zero { throw .invalidSyncInterval(interval) }
     Forks.delay()
     defer { Forks.allow() }
     let (store, participant) = try openFile(path, options, inherited)

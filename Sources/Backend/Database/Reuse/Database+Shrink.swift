@@ -55,11 +55,11 @@ extension Database {
     defer { growth.shrinkLock.unlock() }
     if let turns { try reserveTurn(turns, until: .max) }
     defer {
-      if let turns {
+      if mode == .turnWriter {
         withRole { writer in
           writer.turn.reservations -= 1
           endTurnIfIdle(&writer)
-          scheduleSync(turns, &writer)
+          scheduleSync(&writer)
         }
       }
     }

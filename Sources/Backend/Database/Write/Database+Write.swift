@@ -80,7 +80,9 @@ extension Database {
   @inline(__always) private func leaveRole(syncs: Bool) {
     writer.batchPhase = .closed
     publishStatistics(&writer)
-    let mustSync = if let turns { leaveTurn(turns, syncs: syncs) } else { false }
+    if let turns { leaveTurn(turns) }
+    // Without a background thread, this one syncs. Other writers would otherwise wait for the turn indefinitely.
+    let mustSync = if case .some = backgroundSync, !syncs { !scheduleSync(&writer) } else { false }
     unlockRoleAndWriter()
     // As in the background, an error that latches the writer is reported by the next update.
     if _slowPath(mustSync) { try? checkpoint() }

@@ -12,6 +12,7 @@ struct Embedding {
     ("closing", closing),
     ("closing-beside-updates", closingBesideUpdates),
     ("leaving-without-closing", leavingWithoutClosing),
+    ("killed-after-sync-interval", killedAfterSyncInterval),
     ("fork-then-close", forkThenClose),
     ("fork-then-kill", forkThenKill),
     ("fork-child-closes", forkChildCloses),
@@ -40,6 +41,9 @@ struct Embedding {
       exit(2)
     }
     if arguments.count == 4, arguments[1] == "--leave" { return try leave(arguments[2], by: arguments[3]) }
+    if arguments.count == 4, arguments[1] == "--die" {
+      return try publishAndDie(arguments[2], interval_ms: Int(arguments[3]))
+    }
     let wanted = arguments.count > 2 ? arguments[2] : ""
     let checks = Checks()
     for check in all where wanted.isEmpty || check.name.contains(wanted) {

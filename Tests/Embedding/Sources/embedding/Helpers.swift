@@ -1,6 +1,17 @@
 // What most checks need.
 
+import Foundation
 import NeedletailBackend
+
+/// Runs this program with other arguments, and waits for it.
+func runAgain(_ arguments: String...) throws -> Process {
+  let program = Process()
+  program.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
+  program.arguments = arguments
+  try program.run()
+  program.waitUntilExit()
+  return program
+}
 
 extension Database {
   /// Publishes one entry.

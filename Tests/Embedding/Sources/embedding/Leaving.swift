@@ -29,11 +29,7 @@ func leave(_ path: String, by way: String) throws {
 
 func leavingWithoutClosing(_ folder: String, _ checks: Checks) throws {
   for way in ["exit", "exit-beside-an-update", "return"] {
-    let program = Process()
-    program.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
-    program.arguments = ["--leave", "\(folder)/\(way)", way]
-    try program.run()
-    program.waitUntilExit()
+    let program = try runAgain("--leave", "\(folder)/\(way)", way)
     checks.equal(program.terminationStatus, 0, "status of a program that ends by \(way)")
     checks.equal(try count(at: "\(folder)/\(way)"), 1, "entries after \(way)")
   }

@@ -1,0 +1,46 @@
+// Scans of a prefix or a range, which end by themselves.
+
+/// The entries of a prefix or a range of keys, in key order or in reverse.
+///
+/// ```swift
+/// var entries = try tree.entries(withPrefix: "user/")
+/// while let entry = try entries.next() { use(entry.key, entry.value) }
+/// ```
+///
+/// A scan copies no value, and allocates nothing for an entry. It is not a `Sequence`, because a step can throw and the
+/// entries must not outlive their snapshot.
+public struct Entries: ~Copyable, ~Escapable {
+  fileprivate var scan: BoundedScan
+
+  @_lifetime(copy tree) @inline(__always)
+  fileprivate init(_ tree: Tree, reversed: Bool) { scan = BoundedScan(tree.slice, reversed: reversed) }
+
+  /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
+  /// `corrupt`.
+  @_lifetime(&self) @_lifetime(self: copy self)
+  public mutating func next() throws(DatabaseError) -> TreeEntry? {
+    guard let (key, value) = try scan.next() else { return nil }
+    return _overrideLifetime(TreeEntry(key: key, value: value), mutating: &self)
+  }
+}
+
+extension Tree {
+  /// Returns the entries whose keys begin with `prefix`. An empty prefix selects all. O(log n). Throws `corrupt`.
+  @_lifetime(copy self)
+  public func entries(withPrefix prefix: RawSpan, reversed: Bool = false) throws(DatabaseError) -> Entries {
+    var entries = Entries(self, reversed: reversed)
+    try entries.scan.begin(prefix: prefix.withUnsafeBytes { $0 })
+    return entries
+  }
+
+  /// Returns the entries with keys from `from` (inclusive) to `to` (exclusive). O(log n). Throws `corrupt`.
+  ///
+  /// With an empty `from`, the range begins at the first key. If `to` is nil, it includes the last key. A reversed scan
+  /// has the same entries, and so begins below `to`.
+  @_lifetime(copy self)
+  public func entries(from: RawSpan, to: RawSpan?, reversed: Bool = false) throws(DatabaseError) -> Entries {
+    var entries = Entries(self, reversed: reversed)
+    try entries.scan.begin(from: from.withUnsafeBytes { $0 }, to: to?.withUnsafeBytes { $0 })
+    return entries
+  }
+}

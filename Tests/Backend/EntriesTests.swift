@@ -1,0 +1,122 @@
+// Scans of a prefix or a range, against a sorted array.
+
+import Testing
+
+@testable import NeedletailBackend
+@testable import NeedletailSimulator
+
+extension Entries {
+  /// Each key followed by its value.
+  fileprivate consuming func all() throws -> [[UInt8]] {
+    var found: [[UInt8]] = []
+    while let entry = try next() {
+      found.append(entry.key.withUnsafeBytes { [UInt8]($0) } + entry.value.withUnsafeBytes { [UInt8]($0) })
+    }
+    let hasEnded = try next() == nil
+    #expect(hasEnded)
+    return found
+  }
+}
+
+struct EntriesTests {
+  /// The long names belong to packed trees, of which the middle one has neighbours on both sides.
+  private static let names = ["own"] + ["a", "b", "c"].map { String(repeating: $0, count: 40) }
+
+  private func open() throws -> Database {
+    try Database(store: SimulatedPageStore(), path: "entries", options: options(pageSize: 512))
+  }
+
+  /// A stored key, a part of one, or a neighbour of either.
+  private func bound(near keys: [[UInt8]], _ random: inout SeededGenerator) -> [UInt8] {
+    let key = random.pick(keys)
+    let start = Array(key.dropLast(random.chance(40) ? 0 : random.below(random.chance(70) ? 3 : key.count + 1)))
+    return start + random.pick([[], [], [], [0], [0xFF], [0xFF, 0xFF]])
+  }
+
+  @Test(arguments: KeyShape.allCases, seeds(2))
+  func aScanReturnsExactlyTheEntriesOfItsPrefixOrRange(shape: KeyShape, seed: UInt64) throws {
+    var random = SeededGenerator(seed)
+    let database = try open()
+    let keys = (0..<300).map { shape.key(7 * $0, keyMax: database.pageKeyLength) } + [[0xFF], [0xFF, 0xFF, 1], [0]]
+    var model: [[UInt8]: [UInt8]] = [:]
+    for key in keys { model[key] = random.bytes(random.chance(5) ? 700 : random.below(20)) }
+    // Runs of deletions leave sparse and empty leaves.
+    let ordered = model.keys.sorted { $0.lexicographicallyPrecedes($1) }
+    let deleted = Set(ordered.indices.filter { $0 / 40 % 3 == 1 }.map { ordered[$0] })
+    try database.update { update in
+      for name in Self.names {
+        for key in keys { try update.put(key, model[key] ?? [], in: update.tree(name)) }
+        for key in ordered where deleted.contains(key) { try update.delete(key, in: update.tree(name)) }
+      }
+    }
+    func expected(_ reversed: Bool, where isIncluded: ([UInt8]) -> Bool) -> [[UInt8]] {
+      let entries = ordered.filter { isIncluded($0) && !deleted.contains($0) }.map { $0 + (model[$0] ?? []) }
+      return reversed ? entries.reversed() : entries
+    }
+    try database.read { snapshot in
+      for _ in 0..<120 {
+        let (tree, reversed) = (try snapshot.tree(random.pick(Self.names)), random.chance(50))
+        let from = random.chance(10) ? [] : bound(near: keys, &random)
+        let to = random.chance(15) ? nil : random.chance(5) ? [] : bound(near: keys, &random)
+        let (range, prefixed) = (
+          try tree.entries(from: from, to: to, reversed: reversed).all(),
+          try tree.entries(withPrefix: from, reversed: reversed).all()
+        )
+        let isRight =
+          range
+          == expected(reversed) { !$0.lexicographicallyPrecedes(from) && to.map($0.lexicographicallyPrecedes) != false }
+          && prefixed == expected(reversed) { $0.starts(with: from) }
+        try #require(isRight, "seed \(seed), from \(from), to \(to ?? []), reversed \(reversed)")
+      }
+    }
+  }
+
+  @Test(arguments: names.prefix(2), [false, true]) func anEmptyTreeHasNoEntries(name: String, reversed: Bool) throws {
+    let database = try open()
+    try database.update { _ = try $0.tree(name) }
+    let found = try database.read { snapshot in
+      let tree = try snapshot.tree(name)
+      return try tree.entries(withPrefix: "", reversed: reversed).all()
+        + tree.entries(from: "a", to: "z", reversed: reversed).all()
+    }
+    #expect(found.isEmpty)
+  }
+
+  @Test(arguments: [false, true]) func aScanReadsNoValueBeyondItsRange(reversed: Bool) throws {
+    let store = SimulatedPageStore()
+    let writer = try Database(store: store, path: "entries", options: options(pageSize: 512))
+    try writer.update(.durable) { update in
+      for key in ["a", "c"] { try update.put(key, [UInt8](repeating: 7, count: 2_000), in: update.tree("t")) }
+      try update.put("b", "!", in: update.tree("t"))
+    }
+    let offsets = try writer.read { snapshot in
+      try ["a", "c"].map { try snapshot.tree("t").get($0)?.withUnsafeBytes { $0.baseAddress.map { $0 - store.base } } }
+    }
+    let damaged = store.processCrash()
+    for offset in offsets { damaged.damage([8], at: try #require(offset)) }
+    try Database(store: damaged, path: "entries", options: options(pageSize: 512)).read { snapshot in
+      let found = try snapshot.tree("t").entries(withPrefix: "b", reversed: reversed).all()
+      #expect(found == [Array("b!".utf8)])
+      #expect(throws: DatabaseError.self) { try snapshot.tree("t").entries(withPrefix: "", reversed: reversed).all() }
+    }
+  }
+}
+
+extension ColdReadTests {
+  @Test(arguments: [false, true]) func aScanThatKnowsItsLimitRequestsItsLeavesAtOnce(reversed: Bool) throws {
+    let file = try ColdFile(count: 3_000, size: 1_200, isAged: true)
+    try file.with { database in
+      try database.withTree(isCold: true) { tree in
+        var scan = BoundedScan(TreeSlice(view: tree, packedID: 0), reversed: reversed)
+        try file.key(1_000).withUnsafeBytes { lower in
+          scan.expect(from: lower, to: nil, limit: 60)
+          try scan.begin(from: lower, to: nil)
+        }
+        let requests = tree.source.requests
+        let values = try (0..<60).map { _ in try scan.next().map { [UInt8]($0.value) } }
+        #expect(values == (0..<60).map { file.value(reversed ? 2_999 - $0 : 1_000 + $0) })
+        #expect(requests > 0 && tree.source.requests <= requests + 1)
+      }
+    }
+  }
+}
