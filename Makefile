@@ -5,7 +5,7 @@ SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
 BUILD_RELEASE = .ci/swift-build
 # Tests/Released/makers stays as it was.
 SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
-            Fuzz/Sources
+            Fuzz/Sources perf/count-reads.swift
 PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
 STATIC    = --scratch-path .build-static --static-swift-stdlib
@@ -241,8 +241,10 @@ test-repeat: build-tests $(if $(KEYWORDS),deps-test build) ## Run tests 20 times
 list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list
 
-test-speed: deps-test build lib ## Check the instructions, allocations and locks per request, and the costs of the engine's writes
+test-speed: deps-test build lib ## Check the instructions, allocations and locks per request, and the costs of the engine's calls
+	$(BUILD_RELEASE) --target NeedletailTables
 	Tests/SharedStores/run $(PRODUCTS)
+	perf/count-reads --products $(PRODUCTS)
 	perf/count-writes --lib $(LIB)
 	perf/count-calls --server $(PRODUCTS)/needletail
 
@@ -274,6 +276,7 @@ lint-python: deps-python
 
 docs: deps ## Generate the API reference of the Swift libraries as HTML in .build/docs
 	$(SWIFT_BUILD) --target NeedletailSnapshot
+	$(SWIFT_BUILD) --target NeedletailTables
 	$(SWIFT_BUILD) --target NeedletailClient
 	$(SWIFT_BUILD) --target NeedletailLocal
 	.ci/docs .build/debug .build/docs

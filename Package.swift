@@ -37,6 +37,7 @@ let package = Package(
   name: "needletail",
   products: [
     .library(name: "NeedletailBackend", targets: ["NeedletailBackend"]),
+    .library(name: "NeedletailTables", targets: ["NeedletailTables"]),
     .library(name: "NeedletailSnapshot", targets: ["NeedletailSnapshot"]),
     .library(name: "NeedletailClient", targets: ["NeedletailClient"]),
     .library(name: "NeedletailLocal", targets: ["NeedletailLocal"]),
@@ -95,6 +96,9 @@ let package = Package(
     // The storage engine and the WAL do not depend on each other.
     module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailThreads"]),
     module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
+
+    // Typed tables. The module is separate so that the engine needs no Foundation.
+    module("NeedletailTables", dependencies: ["NeedletailBackend"]),
 
     // Local reads: other processes read a replica's store.
     module("NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"]),
@@ -264,6 +268,7 @@ let package = Package(
       dependencies: [
         "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport",
       ]),
+    tests("Tables", dependencies: ["NeedletailBackend", "NeedletailTables", "TestSupport"], exclude: ["keys.json"]),
     tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"]),
     tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
     tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),

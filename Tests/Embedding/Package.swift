@@ -21,9 +21,10 @@ let package = Package(
   targets: [
     program("embedding", "NeedletailBackend", "NeedletailSnapshot"),
     // Their main.swift is the code of a page: run.sh writes it.
-    program("embedding-page", "NeedletailBackend", "NeedletailSnapshot"),
+    program("embedding-page", "NeedletailBackend", "NeedletailSnapshot", "NeedletailTables"),
+    program("tables-page", "NeedletailTables"),
     program("client-page", "NeedletailClient"),
-    program("readme", "NeedletailBackend"),
+    program("readme", "NeedletailTables"),
   ],
   swiftLanguageModes: [.v6]
 )

@@ -2,12 +2,13 @@
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
 . "$checkout/Tests/Released/consumer/common.sh"
-pages=(embedding-page client-page readme)
+pages=(embedding-page tables-page client-page readme)
 
 # Copies the package to the directory $1; -L because some files are links. Preserved timestamps avoid a recompilation.
 lay_out() {
   cp -rL --preserve=timestamps "$here/Package.swift" "$here/Sources" "$1"
   page_program docs/develop/embedding.md > "$1/Sources/embedding-page/main.swift"
+  page_program docs/develop/tables.md > "$1/Sources/tables-page/main.swift"
   page_program docs/develop/client.md > "$1/Sources/client-page/main.swift"
   mkdir -p "$1/Sources/readme"
   sed -n '/^```swift$/,/^```$/{/^```/!p}' "$checkout/README.md" > "$1/Sources/readme/main.swift"
@@ -25,5 +26,5 @@ run_pages() {
     mkdir -p "$work/pages/$program"
     (cd "$work/pages/$program" && "$1/$program" | tee output) || { tail -5 "$work/log"; exit 1; }
   done
-  grep -qx true "$work/pages/readme/output" || { echo "the README's example did not find its key"; exit 1; }
+  grep -qx red "$work/pages/readme/output" || { echo "the README's example did not print its value"; exit 1; }
 }

@@ -30,6 +30,8 @@ for program in "${pages[@]}"; do
   # Snapshots are compressed. They need OpenSSL for their digests, and the client needs it for TLS.
   foreign='uring|nghttp2|libz\.|yaml'
   [ "$program" = embedding-page ] || foreign="$foreign|zstd"
+  # The other programs import Foundation for their checks.
+  [ "$program" != readme ] || foreign="$foreign|libcrypto|libFoundation\.so|Internationalization"
   ! readelf -d "$programs/$program" | grep -E "NEEDED.*($foreign)" || fail "$program needs these libraries"
 done
 run_pages "$programs" "$server_program"

@@ -2,7 +2,7 @@
 // Tests/C/memory/readers.c. A store crashes the program, and the backtrace shows it.
 
 import Glibc
-import NeedletailBackend
+import NeedletailTables
 
 func protectMainHeap(_ access: Int32) {
   let maps = fopen("/proc/self/maps", "r")
@@ -13,6 +13,8 @@ func protectMainHeap(_ access: Int32) {
   precondition(mprotect(.init(bitPattern: start), Int(bitPattern: sbrk(0)) - start, access) == 0)
 }
 
+let table = Table<String, [UInt8]>("typed", values: .bytes)
+
 @inline(never) func read(_ database: Database, _ name: String, _ keys: borrowing KeyList, nested: Int) throws {
   try database.read { snapshot in
     let tree = try snapshot.tree(name)
@@ -20,6 +22,8 @@ func protectMainHeap(_ access: Int32) {
     let isRight = try tree.contains("key") && tree.get("key") != nil && tree.rank(of: "z") == 1 && cursor.seek("a")
     precondition(isRight)
     try tree.get(keys) { _, value in precondition(value?.byteCount == 5) }
+    let typed = try snapshot.get("key", in: table)
+    precondition(typed?.count == 5)
     if nested > 0 { try read(database, name, keys, nested: nested - 1) }
   }
 }
@@ -40,7 +44,8 @@ func protectMainHeap(_ access: Int32) {
 
 let database = try Database.open("db")
 let names = [20, 21, 40].map { String(repeating: "n", count: $0) }
-try database.update { update in for name in names { try update.put("key", "value", in: update.tree(name)) } }
+try database.update { update in for name in names + ["typed"] { try update.put("key", "value", in: update.tree(name)) }
+}
 
 func readOnAnotherThread() {
   let body: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = { _ in

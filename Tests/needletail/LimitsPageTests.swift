@@ -206,7 +206,7 @@ private func count(_ number: some BinaryInteger) -> String {
   private func engine() -> [String: String] {
     let options = DatabaseOptions()
     return [
-      "[Read-ahead](../internals/architecture.md#reads-from-disk) of a scan": size(PageSource.windowBytesMax),
+      "[Read-ahead](../internals/engine.md#reads-from-disk) of a scan": size(PageSource.windowBytesMax),
       "Memory for hints": size(RecordHints.byteCount),
       "Key size (embedded)": size(Database.keyLengthMax),
       "Value size": size(valueMax),

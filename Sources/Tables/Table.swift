@@ -1,0 +1,29 @@
+// The description of a table, and the conversion of its rows.
+
+/// The name and the types of a table. Declare it once, and pass it to the calls of any transaction.
+///
+/// ```swift
+/// let orders = Table<Pair<String, Int64>, Order>("orders", values: .json)
+/// ```
+///
+/// A table is the engine's tree of the same name. The first `put` creates it, and until then it reads as empty. The file
+/// does not record the types, so all programs that use a table must declare the same ones.
+public struct Table<Key: TableKey, Value: Sendable>: Sendable {
+  /// A key and its value, copied from the database.
+  public typealias Row = (key: Key, value: Value)
+
+  /// The name of the table's tree, with 1 to 32,768 bytes.
+  public let name: String
+  @usableFromInline let codec: Codec<Value>
+
+  /// Describes a table. `values` converts its values to bytes and back.
+  @inlinable public init(_ name: String, values: Codec<Value>) { (self.name, codec) = (name, values) }
+
+  @inlinable func row(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) throws(TableError) -> Row {
+    let decoded: Key
+    do { decoded = try KeyDecoder.decode(key) } catch { throw TableError(.keyDecoding, name, [UInt8](key), error) }
+    do { return (decoded, try codec.decode(value.bytes)) } catch {
+      throw TableError(.valueDecoding, name, [UInt8](key), error)
+    }
+  }
+}

@@ -1,0 +1,61 @@
+// The errors of converting keys and values. The engine's own errors stay `DatabaseError`s.
+
+/// A key or a value of a table could not be converted. The call has changed nothing, and its transaction can continue.
+public struct TableError: Error, CustomStringConvertible {
+  /// What has failed. It is not an enumeration, so that later releases can add kinds.
+  public struct Kind: Hashable, Sendable {
+    private let name: String
+
+    /// The encoded key is empty, or has more than 16 MiB.
+    public static let keyLength = Kind(name: "keyLength")
+    /// A stored key is not an encoding of the table's key type.
+    public static let keyDecoding = Kind(name: "keyDecoding")
+    /// The codec has rejected a stored value.
+    public static let valueDecoding = Kind(name: "valueDecoding")
+    /// The codec has rejected the value of a `put`.
+    public static let valueEncoding = Kind(name: "valueEncoding")
+  }
+
+  /// What has failed.
+  public let kind: Kind
+  /// The table's name.
+  public let table: String
+  /// The row's encoded key, with which the engine's own calls can read or delete it. Empty for `keyLength`.
+  public let key: [UInt8]
+  /// The cause, such as a `DecodingError`.
+  public let underlying: any Error
+
+  @usableFromInline init(_ kind: Kind, _ table: String, _ key: [UInt8], _ underlying: any Error) {
+    (self.kind, self.table, self.key, self.underlying) = (kind, table, key, underlying)
+  }
+
+  /// A message with the table, the key, the cause and the remedy.
+  public var description: String {
+    let problem =
+      switch kind {
+      case .keyDecoding:
+        "cannot decode the stored key \(quotedKey); check that the key type is the one that wrote the table"
+      case .valueDecoding:
+        "cannot decode the value of the key \(quotedKey); check that the value type and the codec match the stored rows"
+      case .valueEncoding: "cannot encode the value for the key \(quotedKey)"
+      default: "the key is empty or too long"
+      }
+    return "table \(table.debugDescription): \(problem) (\(underlying))"
+  }
+
+  /// The start of the key, with all but printable ASCII in hexadecimal.
+  private var quotedKey: String {
+    let shown = key.prefix(64).map { byte in
+      0x20..<0x7F ~= byte && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
+        ? String(Unicode.Scalar(byte)) : (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
+    }
+    return "\"\(shown.joined())\"\(shown.count < key.count ? "…" : "")"
+  }
+}
+
+/// Why stored bytes are not a key or a string.
+@usableFromInline struct Malformed: Error, CustomStringConvertible {
+  @usableFromInline let description: String
+
+  @usableFromInline init(_ description: String) { self.description = description }
+}

@@ -1,0 +1,66 @@
+// What a table needs from a transaction, and the reads of single rows.
+
+import NeedletailBackend
+
+/// A transaction in which tables can be read: a `ReadTransaction`, or an `Update`, which also sees its own changes.
+///
+/// A function for both kinds takes a parameter of the type `borrowing some TableReader & ~Copyable & ~Escapable`. Do not
+/// declare further conformances.
+public protocol TableReader: ~Copyable, ~Escapable {
+  /// Saves a get the copies of a `_TableTree`.
+  func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer?
+  func _tree(named name: String) throws(DatabaseError) -> _TableTree
+  /// A `_TableTree` and its values are valid while this number is unchanged.
+  var _edits: UInt64 { get }
+}
+
+/// A table's tree in one transaction. It is public only because `TableReader` is.
+public struct _TableTree {
+  /// Nil if the tree does not exist.
+  let slice: TreeSlice?
+}
+
+// swift-format-ignore: AllPublicDeclarationsHaveDocumentation
+extension ReadTransaction: TableReader {
+  public func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer? {
+    try key.withKey(in: table) { try get($0, inTree: table) }
+  }
+
+  public func _tree(named name: String) throws(DatabaseError) -> _TableTree { .init(slice: try slice(named: name)) }
+  public var _edits: UInt64 { 0 }
+}
+
+// swift-format-ignore: AllPublicDeclarationsHaveDocumentation
+extension Update: TableReader {
+  public func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer? {
+    try key.withKey(in: table) { try slice(named: table)?.get($0) }
+  }
+
+  public func _tree(named name: String) throws(DatabaseError) -> _TableTree { .init(slice: try slice(named: name)) }
+  public var _edits: UInt64 { edits }
+}
+
+extension TableReader where Self: ~Copyable & ~Escapable {
+  /// Returns the value of `key`, or nil if the table has no such row. O(log n). Throws `TableError` or `DatabaseError`.
+  @inlinable public func get<Key, Value>(_ key: Key, in table: Table<Key, Value>) throws -> Value? {
+    var encoder = KeyEncoder()
+    key.encode(to: &encoder)
+    guard let value = try _value(of: &encoder, in: table.name) else { return nil }
+    do { return try table.codec.decode(value.bytes) } catch {
+      throw TableError(.valueDecoding, table.name, encoder.bytes(), error)
+    }
+  }
+
+  /// Returns whether the table has a row for `key`, without reading its value. O(log n).
+  public func contains<Key, Value>(_ key: Key, in table: Table<Key, Value>) throws -> Bool {
+    var encoder = KeyEncoder()
+    key.encode(to: &encoder)
+    let tree = try _tree(named: table.name).slice
+    return try encoder.withKey(in: table.name) { try tree?.contains($0) ?? false }
+  }
+
+  /// Returns the number of rows, without reading them.
+  public func count<Key, Value>(in table: Table<Key, Value>) throws -> Int {
+    Int(clamping: try _tree(named: table.name).slice?.count() ?? 0)
+  }
+}
