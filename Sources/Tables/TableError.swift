@@ -1,5 +1,8 @@
 // The errors of converting keys and values. The engine's own errors stay `DatabaseError`s.
 
+import FoundationEssentials
+import NeedletailBackend
+
 /// A key or a value of a table could not be converted. The call has changed nothing, and its transaction can continue.
 public struct TableError: Error, CustomStringConvertible {
   /// What has failed. It is not an enumeration, so that later releases can add kinds.
@@ -51,6 +54,18 @@ public struct TableError: Error, CustomStringConvertible {
     }
     return "\"\(shown.joined())\"\(shown.count < key.count ? "…" : "")"
   }
+}
+
+// Without these, `localizedDescription` would be "The operation could not be completed".
+
+extension TableError: LocalizedError {
+  /// The same text as `description`.
+  public var errorDescription: String? { description }
+}
+
+extension DatabaseError: LocalizedError {
+  /// The same text as `description`.
+  public var errorDescription: String? { description }
 }
 
 /// Why stored bytes are not a key or a string.

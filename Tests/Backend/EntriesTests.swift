@@ -54,6 +54,10 @@ struct EntriesTests {
       return reversed ? entries.reversed() : entries
     }
     try database.read { snapshot in
+      for name in Self.names {
+        let all = try snapshot.tree(name).entries().all()
+        #expect(all == expected(false) { _ in true }, "seed \(seed)")
+      }
       for _ in 0..<120 {
         let (tree, reversed) = (try snapshot.tree(random.pick(Self.names)), random.chance(50))
         let from = random.chance(10) ? [] : bound(near: keys, &random)
@@ -76,7 +80,7 @@ struct EntriesTests {
     try database.update { _ = try $0.tree(name) }
     let found = try database.read { snapshot in
       let tree = try snapshot.tree(name)
-      return try tree.entries(withPrefix: "", reversed: reversed).all()
+      return try tree.entries(reversed: reversed).all()
         + tree.entries(from: "a", to: "z", reversed: reversed).all()
     }
     #expect(found.isEmpty)

@@ -59,7 +59,8 @@ struct TableTests {
   @Test func aClosedDatabaseDoesNotReadAsEmpty() throws {
     var reader = try database.reader()
     database.close()
-    #expect(throws: DatabaseError.closed) { try reader.read { try $0.rows(in: orders) } }
+    let error = #expect(throws: DatabaseError.closed) { try reader.read { try $0.rows(in: orders) } }
+    #expect(error?.localizedDescription == "the database is closed")
   }
 
   @Test func otherLanguagesSeePlainKeysAndValues() throws {
@@ -86,7 +87,7 @@ struct TableTests {
     }
     let message =
       "table \"names\": the key is empty or too long (invalid key length \(length): expected 1 to 16777216 bytes)"
-    #expect(errors.allSatisfy { $0?.kind == .keyLength && $0?.description == message })
+    #expect(errors.allSatisfy { $0?.kind == .keyLength && $0?.localizedDescription == message })
     #expect(try database.read { try $0.treeNames() }.isEmpty)
 
     // As a bound, any key is valid.

@@ -25,6 +25,12 @@ public struct Entries: ~Copyable, ~Escapable {
 }
 
 extension Tree {
+  /// Returns all entries. O(log n). Throws `corrupt`.
+  @_disfavoredOverload @_lifetime(copy self)
+  public func entries(reversed: Bool = false) throws(DatabaseError) -> Entries {
+    try entries(withPrefix: RawSpan(), reversed: reversed)
+  }
+
   /// Returns the entries whose keys begin with `prefix`. An empty prefix selects all. O(log n). Throws `corrupt`.
   @_lifetime(copy self)
   public func entries(withPrefix prefix: RawSpan, reversed: Bool = false) throws(DatabaseError) -> Entries {
