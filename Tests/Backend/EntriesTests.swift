@@ -107,19 +107,40 @@ struct EntriesTests {
 }
 
 extension ColdReadTests {
+  /// The values from the key 1,000 up, or from the last key down, and the requests for them before and after the first.
+  private func scan(_ tree: TreeView, _ file: ColdFile, to upper: [UInt8] = [0xFF], reversed: Bool) throws -> (
+    values: [[UInt8]], before: Int, after: Int
+  ) {
+    tree.source.assumeMisses()
+    var scan = BoundedScan(TreeSlice(view: tree, packedID: 0), reversed: reversed)
+    let earlier = tree.source.requests
+    var before = 0
+    try file.key(1_000).withUnsafeBytes { lower in
+      try upper.withUnsafeBytes { upper in
+        scan.expect(from: lower, to: upper, limit: 60)
+        before = tree.source.requests - earlier
+        try scan.begin(from: lower, to: upper)
+      }
+    }
+    let begun = tree.source.requests
+    let values = try (0..<60).compactMap { _ in try scan.next().map { [UInt8]($0.value) } }
+    return (values, before, tree.source.requests - begun)
+  }
+
   @Test(arguments: [false, true]) func aScanThatKnowsItsLimitRequestsItsLeavesAtOnce(reversed: Bool) throws {
     let file = try ColdFile(count: 3_000, size: 1_200, isAged: true)
+    let numbers = (0..<60).map { reversed ? 2_999 - $0 : 1_000 + $0 }
     try file.with { database in
-      try database.withTree(isCold: true) { tree in
-        var scan = BoundedScan(TreeSlice(view: tree, packedID: 0), reversed: reversed)
-        try file.key(1_000).withUnsafeBytes { lower in
-          scan.expect(from: lower, to: nil, limit: 60)
-          try scan.begin(from: lower, to: nil)
-        }
-        let requests = tree.source.requests
-        let values = try (0..<60).map { _ in try scan.next().map { [UInt8]($0.value) } }
-        #expect(values == (0..<60).map { file.value(reversed ? 2_999 - $0 : 1_000 + $0) })
-        #expect(requests > 0 && tree.source.requests <= requests + 1)
+      try database.withTree { tree in
+        let (all, none) = (try scan(tree, file, reversed: reversed), try scan(tree, file, to: [1], reversed: reversed))
+        #expect(all.values == numbers.map(file.value) && all.before > 0 && all.after <= 1)
+        #expect(none.values.isEmpty && none.before == 0)
+      }
+      // Some of an update's leaves are not in the file.
+      try database.write { batch in
+        for number in [1_030, 2_970] { try batch.put(TreeID(0), file.key(number), [1]) }
+        let values = try scan(batch.view(TreeID(0)), file, reversed: reversed).values
+        #expect(values == numbers.map { $0 == 1_030 || $0 == 2_970 ? [1] : file.value($0) })
       }
     }
   }

@@ -66,6 +66,8 @@ package struct BoundedScan: ~Copyable {
   /// pages at once.
   package mutating func expect(from lower: UnsafeRawBufferPointer, to upper: UnsafeRawBufferPointer?, limit: Int) {
     guard cursor.cursor.isCold, !cursor.isPacked else { return }
+    // The requests for an inverted range would never meet its end.
+    if let upper, compareKeys(lower, upper) >= 0 { return }
     cursor.cursor.request(ScanExtent(lower: lower, upper: upper, descends: direction < 0, entriesMax: limit))
   }
 
