@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import NeedletailBackend
+@testable import NeedletailSimulator
 
 struct SyncIntervalTests {
   private func hourly(_ interval: Duration? = .seconds(3_600)) -> DatabaseOptions {
@@ -84,6 +85,23 @@ struct SyncIntervalTests {
     #expect(eventually { !hasThread(database) })
     let error = #expect(throws: DatabaseError.self) { try put("second", database) }
     #expect(error?.description.contains("fdatasync failed") == true)
+  }
+
+  @Test(.testClock) func aSyncThatMeetsAFullDiskIsRepeated() throws {
+    let store = SharedStore()
+    let database = try Database(store: store, path: "interval", options: hourly())
+    try put("first", database)
+    let operations = store.withDisk {
+      $0.isFull = true
+      return $0.operations
+    }
+    TestClock.advance(ms: hour_ms)
+    try #require(eventually { store.withDisk { $0.operations > operations } })
+    store.withDisk { $0.isFull = false }
+    #expect(try survivors(store) == 0)
+    TestClock.advance(ms: hour_ms)
+    #expect(eventually { !hasThread(database) })
+    #expect(try survivors(store) == 1)
   }
 
   @Test func onlyUpdatesThatAreNotDurableStartAThread() throws {
