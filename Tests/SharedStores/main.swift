@@ -13,8 +13,6 @@ func protectMainHeap(_ access: Int32) {
   precondition(mprotect(.init(bitPattern: start), Int(bitPattern: sbrk(0)) - start, access) == 0)
 }
 
-let table = Table<String, [UInt8]>("typed", values: .bytes)
-
 @inline(never) func read(_ database: Database, _ name: String, _ keys: borrowing KeyList, nested: Int) throws {
   try database.read { snapshot in
     let tree = try snapshot.tree(name)
@@ -22,8 +20,6 @@ let table = Table<String, [UInt8]>("typed", values: .bytes)
     let isRight = try tree.contains("key") && tree.get("key") != nil && tree.rank(of: "z") == 1 && cursor.seek("a")
     precondition(isRight)
     try tree.get(keys) { _, value in precondition(value?.byteCount == 5) }
-    let typed = try snapshot.get("key", in: table)
-    precondition(typed?.count == 5)
     if nested > 0 { try read(database, name, keys, nested: nested - 1) }
   }
 }
@@ -42,14 +38,29 @@ let table = Table<String, [UInt8]>("typed", values: .bytes)
   }
 }
 
-let database = try Database.open("db")
-let names = [20, 21, 40].map { String(repeating: "n", count: $0) }
-try database.update { update in for name in names + ["typed"] { try update.put("key", "value", in: update.tree(name)) }
+/// This has a loop of its own, because a short name would replace the long one that a reader remembers.
+@inline(never) func readTwice(_ database: Database, _ table: Table<String, [UInt8]>) throws {
+  for access in [PROT_READ, PROT_READ | PROT_WRITE] {
+    for _ in 0..<50 {
+      let value = try database.read { try $0.get("key", in: table) }
+      precondition(value?.count == 5)
+    }
+    protectMainHeap(access)
+  }
 }
+
+let database = try Database.open("db")
+let table = Table<String, [UInt8]>("typed", values: .bytes)
+try database.update { try $0.put("key", Array("value".utf8), in: table) }
+let names = [20, 21, 40].map { String(repeating: "n", count: $0) }
+try database.update { update in for name in names { try update.put("key", "value", in: update.tree(name)) } }
 
 func readOnAnotherThread() {
   let body: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = { _ in
-    do { try readTwice(database, names[0], names[1], packed: names[2]) } catch { fatalError("\(error)") }
+    do {
+      try readTwice(database, names[0], names[1], packed: names[2])
+      try readTwice(database, table)
+    } catch { fatalError("\(error)") }
     return nil
   }
   var thread = pthread_t()
