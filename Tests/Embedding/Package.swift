@@ -23,6 +23,7 @@ let package = Package(
     // Their main.swift is the code of a page: run.sh writes it.
     program("embedding-page", "NeedletailBackend", "NeedletailSnapshot", "NeedletailTables"),
     program("tables-page", "NeedletailTables"),
+    program("sharing-page", "NeedletailTables"),
     program("client-page", "NeedletailClient"),
     program("readme", "NeedletailTables"),
   ],

@@ -2,13 +2,14 @@
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
 . "$checkout/Tests/Released/consumer/common.sh"
-pages=(embedding-page tables-page client-page readme)
+pages=(embedding-page tables-page sharing-page client-page readme)
 
 # Copies the package to the directory $1; -L because some files are links. Preserved timestamps avoid a recompilation.
 lay_out() {
   cp -rL --preserve=timestamps "$here/Package.swift" "$here/Sources" "$1"
   page_program docs/develop/embedding.md > "$1/Sources/embedding-page/main.swift"
   page_program docs/develop/tables.md > "$1/Sources/tables-page/main.swift"
+  page_program docs/develop/sharing.md > "$1/Sources/sharing-page/main.swift"
   page_program docs/develop/client.md > "$1/Sources/client-page/main.swift"
   mkdir -p "$1/Sources/readme"
   sed -n '/^```swift$/,/^```$/{/^```/!p}' "$checkout/README.md" > "$1/Sources/readme/main.swift"

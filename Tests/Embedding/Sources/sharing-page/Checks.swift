@@ -1,0 +1,1 @@
+../../../Released/consumer/Sources/consumer/Checks.swift
