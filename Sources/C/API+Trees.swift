@@ -9,34 +9,55 @@ import NeedletailBackend
   _ txn: OpaquePointer?, _ name: UnsafePointer<CChar>?, _ flags: UInt32, _ tree: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
   status { () throws(Failure) in
-    guard let tree else { throw .null }
-    tree.pointee = nil
-    let transaction = try TransactionPointer(checking: txn)
-    try transaction.checkHasTrees()
-    let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
-    if transaction.isReading, let known = knownTree(name, in: transaction), (try? transaction.slice(of: known)) != nil {
-      tree.pointee = OpaquePointer(known)
-      return NT_OK
+    let name = name.map { UnsafeRawBufferPointer(start: $0, count: strlen($0)) }
+    guard try openTree(txn, name, flags, tree) else {
+      throw Failure(.noSuchTree(name.map { String(decoding: $0, as: UTF8.self) } ?? TreeRegistry.defaultName))
     }
-    let name = if let name { try utf8String(name, "tree name") } else { TreeRegistry.defaultName }
-    guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
-    if try !exists(name, in: transaction) {
-      let isDefault = name == TreeRegistry.defaultName
-      if creates, !(isDefault && transaction.isReading) {
-        let write = try transaction.beginEdit()
-        _ = try engine { () throws(DatabaseError) in try write.createTree(name) }
-      } else if !isDefault {
-        throw Failure(.noSuchTree(name))
-      }
-    }
-    tree.pointee = transaction.pointee.owner.pointee.trees.handle(named: name)
     return NT_OK
   }
 }
 
-private func knownTree(_ name: UnsafePointer<CChar>?, in transaction: TransactionPointer) -> TreePointer? {
+@c @implementation public func nt_tree_open_bytes(
+  _ txn: OpaquePointer?, _ name: nt_bytes, _ flags: UInt32, _ tree: UnsafeMutablePointer<OpaquePointer?>?
+) -> Int32 {
+  status { () throws(Failure) in
+    tree?.pointee = nil
+    return try openTree(txn, name.asName(), flags, tree) ? NT_OK : NT_NOT_FOUND
+  }
+}
+
+/// Returns false if the tree does not exist.
+private func openTree(
+  _ txn: OpaquePointer?, _ name: UnsafeRawBufferPointer?, _ flags: UInt32, _ tree: UnsafeMutablePointer<OpaquePointer?>?
+) throws(Failure) -> Bool {
+  guard let tree else { throw .null }
+  tree.pointee = nil
+  let transaction = try TransactionPointer(checking: txn)
+  try transaction.checkHasTrees()
+  let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
+  if transaction.isReading, let known = knownTree(name, in: transaction), (try? transaction.slice(of: known)) != nil {
+    tree.pointee = OpaquePointer(known)
+    return true
+  }
+  let text = if let name { String(validating: name, as: UTF8.self) } else { Optional(TreeRegistry.defaultName) }
+  guard let name = text else { throw .invalid("the tree name is not valid UTF-8") }
+  guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
+  if try !exists(name, in: transaction) {
+    let isDefault = name == TreeRegistry.defaultName
+    if creates, !(isDefault && transaction.isReading) {
+      let write = try transaction.beginEdit()
+      _ = try engine { () throws(DatabaseError) in try write.createTree(name) }
+    } else if !isDefault {
+      return false
+    }
+  }
+  tree.pointee = transaction.pointee.owner.pointee.trees.handle(named: name)
+  return true
+}
+
+private func knownTree(_ name: UnsafeRawBufferPointer?, in transaction: TransactionPointer) -> TreePointer? {
   guard let name else { return transaction.pointee.defaultTree }
-  return transaction.pointee.owner.pointee.trees.known(UnsafeRawBufferPointer(start: name, count: strlen(name)))
+  return transaction.pointee.owner.pointee.trees.known(name)
 }
 
 private func exists(_ name: String, in transaction: TransactionPointer) throws(Failure) -> Bool {
@@ -71,6 +92,19 @@ private func exists(_ name: String, in transaction: TransactionPointer) throws(F
   _ txn: OpaquePointer?, _ names: UnsafeMutablePointer<UnsafePointer<UnsafePointer<CChar>?>?>?,
   _ count: UnsafeMutablePointer<Int>?
 ) -> Int32 {
+  listTrees(txn, names, count) { $0.baseAddress?.assumingMemoryBound(to: CChar.self) }
+}
+
+@c @implementation public func nt_tree_names_bytes(
+  _ txn: OpaquePointer?, _ names: UnsafeMutablePointer<UnsafePointer<nt_bytes>?>?, _ count: UnsafeMutablePointer<Int>?
+) -> Int32 {
+  listTrees(txn, names, count) { nt_bytes($0) }
+}
+
+private func listTrees<Name>(
+  _ txn: OpaquePointer?, _ names: UnsafeMutablePointer<UnsafePointer<Name>?>?, _ count: UnsafeMutablePointer<Int>?,
+  as element: (UnsafeRawBufferPointer) -> Name
+) -> Int32 {
   status { () throws(Failure) in
     guard let names, let count else { throw .null }
     (names.pointee, count.pointee) = (nil, 0)
@@ -80,7 +114,7 @@ private func exists(_ name: String, in transaction: TransactionPointer) throws(F
       if let write = transaction.pointee.write { return try write.treeNames() }
       return try transaction.pointee.snapshot?.allTreeNames() ?? []
     }
-    let array = cStrings(all.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) })
+    let array = cArray(all.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }, as: element)
     transaction.pointee.names?.deallocate()
     transaction.pointee.names = UnsafeMutableRawPointer(array)
     (names.pointee, count.pointee) = (UnsafePointer(array), all.count)
@@ -88,17 +122,20 @@ private func exists(_ name: String, in transaction: TransactionPointer) throws(F
   }
 }
 
-/// One allocation: the pointers, then the strings.
-private func cStrings(_ strings: [String]) -> UnsafeMutablePointer<UnsafePointer<CChar>?> {
-  let arrayBytes = strings.count * MemoryLayout<UnsafePointer<CChar>?>.stride
+/// One allocation: the elements, then the strings, each followed by a zero byte.
+private func cArray<Name>(_ strings: [String], as element: (UnsafeRawBufferPointer) -> Name) -> UnsafeMutablePointer<
+  Name
+> {
+  let arrayBytes = strings.count * MemoryLayout<Name>.stride
   let memory = UnsafeMutableRawPointer.allocate(
     byteCount: strings.reduce(arrayBytes) { $0 + $1.utf8.count + 1 }, alignment: 8)
-  let array = memory.bindMemory(to: UnsafePointer<CChar>?.self, capacity: strings.count)
+  let array = memory.bindMemory(to: Name.self, capacity: strings.count)
   var next = memory + arrayBytes
   for (i, string) in strings.enumerated() {
-    let bytes = string.utf8.count + 1
-    array[i] = string.withCString { UnsafePointer(next.initializeMemory(as: CChar.self, from: $0, count: bytes)) }
-    next += bytes
+    let length = string.utf8.count
+    string.withCString { next.copyMemory(from: $0, byteCount: length + 1) }
+    (array + i).initialize(to: element(UnsafeRawBufferPointer(start: next, count: length)))
+    next += length + 1
   }
   return array
 }
@@ -127,6 +164,19 @@ private func cStrings(_ strings: [String]) -> UnsafeMutablePointer<UnsafePointer
     guard let count else { throw .null }
     let slice = try transaction.slice(of: transaction.tree(tree))
     count.pointee = try engine { () throws(DatabaseError) in try slice.pointee.count() }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_rank(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ key: nt_bytes, _ rank: UnsafeMutablePointer<UInt64>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    guard let rank else { throw .null }
+    let key = try key.asSeekKey()
+    let slice = try transaction.slice(of: transaction.tree(tree))
+    rank.pointee = try engine { () throws(DatabaseError) in try slice.pointee.rank(key) }
     return NT_OK
   }
 }

@@ -14,6 +14,8 @@ extension nt_bytes {
 
   func asSeekKey() throws(Failure) -> UnsafeRawBufferPointer { try checked("key", 0, Int(NT_KEY_MAX)) }
 
+  func asName() throws(Failure) -> UnsafeRawBufferPointer { try checked("tree name", 1, Int(NT_KEY_MAX)) }
+
   func asValue() throws(Failure) -> UnsafeRawBufferPointer { try checked("value", 0, Int(NT_VALUE_MAX)) }
 
   @inline(__always)
@@ -39,11 +41,6 @@ struct Flags {
   }
 
   func hasAny(_ flags: Int) -> Bool { bits & flags != 0 }
-}
-
-func utf8String(_ text: UnsafePointer<CChar>, _ what: String) throws(Failure) -> String {
-  guard let string = String(validatingCString: text) else { throw .invalid("the \(what) is not valid UTF-8") }
-  return string
 }
 
 /// Checks the `size` field with which a structure begins, and returns it. A newer header may have added fields.

@@ -35,6 +35,13 @@ static void null_pointers(void) {
   INVALID(nt_tree_stat(txn, NULL, NULL));
   INVALID(nt_count(NULL, NULL, &count));
   INVALID(nt_count(txn, NULL, NULL));
+  INVALID(nt_rank(NULL, NULL, key, &count));
+  INVALID(nt_rank(txn, NULL, key, NULL));
+  INVALID(nt_rank(txn, NULL, bytes(NULL, 1), &count));
+  INVALID(nt_tree_open_bytes(txn, bytes(NULL, 1), 0, &tree));
+  INVALID(nt_tree_open_bytes(txn, bytes(NULL, 0), 0, &tree));
+  INVALID(nt_tree_open_bytes(txn, bytes("\xff", 1), 0, &tree));
+  INVALID(nt_tree_names_bytes(txn, NULL, NULL));
   INVALID(nt_get(NULL, NULL, key, &value));
   INVALID(nt_get(NULL, NULL, key, NULL));
   GIVES(NT_NOT_FOUND, nt_get(txn, NULL, key, NULL));

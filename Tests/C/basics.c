@@ -73,6 +73,13 @@ static void trees(void) {
   CHECK(size == 4 && names[0][0] == 'a' && !strcmp(names[1], "default") && !strcmp(names[3], "successor"));
   OK(nt_tree_names(before, &names, &size));
   CHECK(size == 1 && !strcmp(names[0], "dropped"));
+  nt_tree *marked;
+  const nt_bytes *whole;
+  GIVES(NT_NOT_FOUND, nt_tree_open_bytes(txn, bytes("successor", 10), 0, &marked));
+  OK(nt_tree_open_bytes(txn, bytes("successor", 10), NT_CREATE, &marked));
+  CHECK(marked != create_tree(txn, "successor"));
+  OK(nt_tree_names_bytes(txn, &whole, &size));
+  CHECK(size == 5 && same(whole[3], text("successor")) && same(whole[4], bytes("successor", 10)));
   nt_abort(before);
   OK(nt_commit(txn));
   OK(nt_close(db));

@@ -77,6 +77,9 @@ static void read_something(view *view) {
   OK(nt_count(view->txn, trees[tree], &count));
   for (int key = 0; key < KEYS; key++) count -= values[key] != 0;
   CHECK(count == 0);
+  OK(nt_rank(view->txn, trees[tree], key_of(tested), &count));
+  for (int key = 0; key < tested; key++) count -= values[key] != 0;
+  CHECK(count == 0);
   int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6);
   /* A run of steps crosses leaves. */
   for (int moves = below(20) ? 1 : below(60); moves > 0; moves--) move_cursor(view, tree, op);

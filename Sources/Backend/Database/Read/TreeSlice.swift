@@ -71,6 +71,15 @@ package struct TreeSlice {
     packedID == 0 ? view.count : UInt64(try view.ranks(ofPackedID: packedID).count)
   }
 
+  /// The number of keys that are less than `key`.
+  package func rank(_ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UInt64 {
+    guard packedID != 0 else { return try view.rank(key) }
+    let first = try view.ranks(ofPackedID: packedID).lowerBound
+    let rank = try withPackedKey(packedID, key) { (key) throws(DatabaseError) in try view.rank(key) }
+    guard rank >= first else { throw .corrupt(page: view.root.page, reason: .order) }
+    return rank - first
+  }
+
   package func cursor() -> EntryCursor { EntryCursor(view, packedID: packedID, isPacked: packedID != 0) }
 
   /// O(pages). For a packed tree, all values but `entries` describe the whole container.
