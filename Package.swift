@@ -268,7 +268,9 @@ let package = Package(
       dependencies: [
         "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport",
       ]),
-    tests("Tables", dependencies: ["NeedletailBackend", "NeedletailTables", "TestSupport"], exclude: ["keys.json"]),
+    tests(
+      "Tables", dependencies: ["NeedletailBackend", "NeedletailDumps", "NeedletailTables", "TestSupport"],
+      exclude: ["keys.json"]),
     tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"]),
     tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
     tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),

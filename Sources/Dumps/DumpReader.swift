@@ -6,6 +6,8 @@ package struct DumpReader {
     package var name: String?
     /// LMDB compares the keys from their last byte. That includes `integerkey`, whose keys are little-endian.
     package var hasReversedKeys = false
+    /// A key may have several values, which are sorted.
+    package var hasDuplicates = false
     var encoding = DumpEncoding.bytevalue
   }
 
@@ -18,6 +20,8 @@ package struct DumpReader {
 
   /// Whether a section that `hasReversedKeys` is read. If not, it is rejected.
   package var acceptsReversedKeys = false
+  /// The same for `hasDuplicates`.
+  package var acceptsDuplicates = false
   /// The current entry.
   package private(set) var key: [UInt8] = []
   package private(set) var value: [UInt8] = []
@@ -103,9 +107,12 @@ package struct DumpReader {
       section.encoding = encoding
     case "database":
       guard !setting.isEmpty else { throw failure("the name of the database is empty") }
+      guard !setting.utf8.contains(0) else { throw failure("the name of the database contains a zero byte") }
       section.name = setting
     case _ where acceptsReversedKeys && ["integerkey", "reversekey"].contains(keyword):
       if setting != "0" { section.hasReversedKeys = true }
+    case _ where acceptsDuplicates && ["duplicates", "dupsort", "dupfixed"].contains(keyword):
+      if setting != "0" { section.hasDuplicates = true }
     default:
       // Other keywords, such as mapsize, do not affect the data.
       guard setting != "0", let (flag, advice) = Self.unsupportedFlag(keyword) else { return }
@@ -116,8 +123,10 @@ package struct DumpReader {
 
   private static func unsupportedFlag(_ keyword: String) -> (flag: String, advice: String)? {
     switch keyword {
-    case "duplicates", "dupsort", "dupfixed", "integerdup", "reversedup":
+    case "duplicates", "dupsort", "dupfixed":
       ("dupsort", "copy it to a database with unique keys by appending each value to its key")
+    case "integerdup": (keyword, "copy it to a database with big-endian values")
+    case "reversedup": (keyword, "copy it to a database with the bytes of each value reversed")
     case "integerkey": (keyword, "copy it to a database with big-endian keys")
     case "reversekey": (keyword, "copy it to a database with the bytes of each key reversed")
     default: nil

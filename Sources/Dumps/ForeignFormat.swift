@@ -20,6 +20,11 @@ package enum ForeignFormat {
     ("UTF-16BE", [[0, 0x56, 0, 0x45]]),
   ]
 
+  /// The magic number follows a page header, whose size depends on LMDB's version and the word size.
+  package static func isLMDB(start: [UInt8]) -> Bool {
+    [12, 16, 24].contains { start.dropFirst($0).starts(with: [0xDE, 0xC0, 0xEF, 0xBE]) }
+  }
+
   /// Nil if the input is in no known format.
   package static func explanation(start: [UInt8]) -> String? {
     if let compressor = compressors.first(where: { start.starts(with: $0.magic) }) {
@@ -28,8 +33,7 @@ package enum ForeignFormat {
     if let name = encodings.first(where: { $0.starts.contains { start.starts(with: $0) } })?.name {
       return "the input is \(name) text: convert it with `iconv -f \(name) -t UTF-8`"
     }
-    // The magic number follows a page header, whose size depends on LMDB's version and the word size.
-    if [12, 16, 24].contains(where: { start.dropFirst($0).starts(with: [0xDE, 0xC0, 0xEF, 0xBE]) }) {
+    if isLMDB(start: start) {
       return "the input is an LMDB database file, not a dump: pipe the output of `mdb_dump DIR` or `mdb_dump -n FILE`"
     }
     // Spaces can be part of names and of printed data, so they cannot be ignored.

@@ -19,7 +19,8 @@ extension DatabaseCommand {
     flags: [.skipDamaged]
   ) { line throws(Failure) in
     try line.expect(2)
-    do { try OfflineCopy(of: file(in: line.arguments[0]))?.requireMember() } catch { throw .failed("\(error)") }
+    let file = try file(in: line.arguments[0])
+    do { try OfflineCopy(of: file)?.requireMember() } catch { throw .failed("\(error)") }
     if line.isOn(.skipDamaged) { return try salvage(line.arguments[0], to: line.arguments[1]) }
     let database = try open(line.arguments[0])
     defer { database.close() }
@@ -44,7 +45,10 @@ extension DatabaseCommand {
     }
     let salvage: Salvage
     let header: SnapshotHeader
-    do { salvage = try Salvage(file(in: path)) } catch { throw .failed("\(error)") }
+    let file = try file(in: path)
+    var options = DatabaseOptions()
+    (options.readOnly, options.immutable) = (true, true)
+    do { salvage = try Salvage(file) } catch { throw failure(error, opening: file, options) }
     do {
       header = try salvage.backup(to: output, prepare: StoreFields.prepare) { bar.show($0) }
     } catch { throw .failed("\(error)") }
@@ -63,7 +67,6 @@ extension DatabaseCommand {
     details: """
       OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.
       To use it for a stopped server, move it to member/db in the data directory and leave the WAL as it is.
-      With --page-size, every key must fit the new pages: the limit is a quarter of a page minus 24 bytes.
       """,
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
@@ -108,11 +111,13 @@ extension DatabaseCommand {
 
   /// Rejects the placeholder database of an unfinished rescue, which would look like an intact, empty store.
   static func requireData(in database: Database, _ path: String) throws(Failure) {
-    do { try OfflineCopy(of: file(in: path))?.requireData(in: database) } catch { throw .failed("\(error)") }
+    let file = try file(in: path)
+    do { try OfflineCopy(of: file)?.requireData(in: database) } catch { throw .failed("\(error)") }
   }
 
   private static func warnOfMissingWrites(_ path: String, applied: UInt64) {
-    if let warning = OfflineCopy(of: file(in: path))?.warning(applied: applied) { printError("warning: " + warning) }
+    guard let file = try? file(in: path), let warning = OfflineCopy(of: file)?.warning(applied: applied) else { return }
+    printError("warning: " + warning)
   }
 }
 

@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailDumps
 import NeedletailMember
 
 extension DatabaseCommand {
@@ -20,7 +21,7 @@ extension DatabaseCommand {
     let report: CheckReport
     do { report = try database.check() } catch { throw .failed("\(error)") }
     show(report, pageSize: database.pageSize)
-    let file = file(in: line.arguments[0])
+    let file = try file(in: line.arguments[0])
     guard report.isClean else {
       let more = report.problems.count == CheckReport.problemsMax ? "at least " : ""
       throw .failed("\(file): \(more)\(report.problems.count) problems")
@@ -38,7 +39,7 @@ extension DatabaseCommand {
     for tree in report.trees {
       let pages = tree.leafPages + tree.branchPages
       print(
-        "tree \(tree.name): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
+        "tree \(title(of: tree.name)): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
           + "\(tree.branchPages) branch and \(tree.overflowPages) overflow pages, "
           + "\(percent(tree.usedBytes, of: pages * UInt64(pageSize))) % full")
     }
@@ -46,6 +47,10 @@ extension DatabaseCommand {
     for problem in report.problems {
       print("page \(problem.page): \(problem.reason.rawValue)\(problem.detail.isEmpty ? "" : ": " + problem.detail)")
     }
+  }
+
+  private static func title(of tree: String) -> String {
+    Duplicates.database(in: tree).map { "\($0) (dupsort)" } ?? tree
   }
 
   private static func percent(_ part: UInt64, of whole: UInt64) -> UInt64 { whole == 0 ? 0 : part * 100 / whole }
@@ -75,7 +80,7 @@ extension DatabaseCommand {
   }
 
   private static func show(_ tree: TreeStatistics, pageSize: UInt64) {
-    print("tree \(tree.name)")
+    print("tree \(title(of: tree.name))")
     print("  entries      \(tree.entries), \(tree.keyBytes) bytes of keys, \(tree.valueBytes) of values")
     print("  levels       \(tree.levels)")
     let leafFill = percent(tree.leafBytes, of: tree.leafPages * pageSize)

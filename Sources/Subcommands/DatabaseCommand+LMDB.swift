@@ -16,8 +16,8 @@ extension DatabaseCommand {
 
       A missing FILE is created, with its directory. Otherwise the entries are added, and replace those with the same key.
       The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
-      Databases with dupsort, integerkey or reversekey are rejected. Avoid mdb_dump -p: some versions do not escape
-      backslashes, which makes the dump ambiguous.
+      Named databases may have dupsort. Databases with integerkey, reversekey, integerdup or reversedup are rejected.
+      Avoid mdb_dump -p: some versions do not escape backslashes, which makes the dump ambiguous.
       """
   ) { line throws(Failure) in
     try line.expect(1)
@@ -52,7 +52,8 @@ extension DatabaseCommand {
         mkdir DIR && needletail db export FILE | mdb_load DIR
 
       The dump sets a map size that is large enough for its data. Nothing is printed if LMDB cannot store the data:
-      its keys and names have at most 511 bytes. To move a server's data to etcd, use needletailctl snapshot export.
+      its keys, names and duplicates have at most 511 bytes.
+      To move a server's data to etcd, use needletailctl snapshot export.
       """,
     flags: [.tree, .print]
   ) { line throws(Failure) in

@@ -18,7 +18,7 @@ extension DatabaseCommand {
       """
   ) { line throws(Failure) in
     try line.expect(1)
-    let file = file(in: line.arguments[0])
+    let file = try file(in: line.arguments[0])
     let found: SharingReport?
     do throws(DatabaseError) { found = try SharingReport(path: file) } catch {
       throw .failed(

@@ -31,10 +31,11 @@ package struct DatabaseCommand: Sendable {
     static let database = Group(
       word: "db", title: "Inspect, copy, restore, import and export database files.",
       notes: """
-            PATH is a database file, or a directory with member/db or data.ntdb in it. PATH is never modified.
+            PATH is a database file, or a directory with member/db, data.ntdb or data.mdb in it. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
-            If programs share the file, check, import and backup --skip-damaged cannot run beside their writer.
+            If programs share the file, check, import and backup --skip-damaged cannot run beside a sole writer,
+            or during a writer's turn.
         """,
       commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
@@ -171,19 +172,6 @@ extension DatabaseCommand {
 
   static let pageSizeFlag = Flag("page-size", "page size of the new file in bytes, 512 to 65536 (default: unchanged)")
 
-  /// The database file in a server's data directory or in a Python environment's directory. A file path is returned
-  /// unchanged.
-  static func file(in path: String) -> String {
-    guard isDirectory(path) else { return path }
-    return path
-      + (access(path + "/data.ntdb", F_OK) == 0 && !isDirectory(path + "/member") ? "/data.ntdb" : "/member/db")
-  }
-
-  static func isDirectory(_ path: String) -> Bool {
-    var status = stat()
-    return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
-  }
-
   /// Opens the database read-only. Unless `immutable` is set, it attaches to a shared file as a reader.
   static func open(_ path: String, immutable: Bool = false) throws(Failure) -> Database {
     var options = DatabaseOptions()
@@ -193,13 +181,16 @@ extension DatabaseCommand {
   }
 
   static func open(file: String, _ options: DatabaseOptions) throws(Failure) -> Database {
-    do { return try Database.open(file, options) } catch {
-      guard case .inUse = error else { throw .failed("\(error)") }
-      guard !FileLock.isShared(file) else { throw .failed("\(file) \(SharingReport.conflict(at: file, options))") }
-      throw .failed(
-        "\(file) is in use by another process. Stop it first. For a running server, use "
-          + "needletailctl snapshot save for a copy and /metrics for statistics.")
-    }
+    do { return try Database.open(file, options) } catch { throw failure(error, opening: file, options) }
+  }
+
+  /// The engine's message for a file in use speaks of its API.
+  static func failure(_ error: DatabaseError, opening file: String, _ options: DatabaseOptions) -> Failure {
+    guard case .inUse = error else { return .failed("\(error)") }
+    guard !FileLock.isShared(file) else { return .failed("\(file) \(SharingReport.conflict(at: file, options))") }
+    return .failed(
+      "\(file) is in use by another process. Stop it first. For a running server, use "
+        + "needletailctl snapshot save for a copy and /metrics for statistics.")
   }
 }
 

@@ -126,9 +126,49 @@ def test_map_size_covers_all_trees(store: Store, tmp_path: Path) -> None:
     assert b"Entries: 10000\n" in output(run("mdb_stat", "-s", "b", copy))
 
 
-@pytest.mark.parametrize("flag", ["dupsort", "integerkey", "reversekey"])
+def duplicates(pairs: list[tuple[bytes, bytes]], name: str) -> bytes:
+    data = "".join(f" {key.hex()}\n {value.hex()}\n" for key, value in pairs)
+    return section({}, name, "dupsort=1").replace(b"DATA=END", data.encode() + b"DATA=END")
+
+
+def test_duplicates_return_to_lmdb_unchanged(store: Store, tmp_path: Path) -> None:
+    words = [b"a", b"a\0", b"\0", b"\0\0", b"\0\xff", b"\xff", b"\0" * 511]
+    source = lmdb(tmp_path / "source", duplicates([(key, value) for key in words for value in words], "tags") + section({b"k": b"v"}, "plain"))
+    assert b"50 entries imported" in output(store.load(output(run("mdb_dump", "-a", source))))
+    assert b"tree tags (dupsort): 49 entries" in output(run(*store.db, "check", store.path))
+    for number, (flags, selection) in enumerate([((), ("-a",)), (("--tree", "tags"), ("-s", "tags"))]):
+        copy = lmdb(tmp_path / f"copy{number}", output(store.export(*flags)))
+        dumps = [output(run("mdb_dump", *selection, path)).splitlines() for path in (source, copy)]
+        original, copied = ([line for line in dump if not line.startswith(b"mapsize=")] for dump in dumps)
+        assert copied == original and b"dupsort=1" in copied
+
+
+@pytest.mark.parametrize(("first", "second", "message"), [
+    (section({}, "a"), duplicates([], "a"), "'a' exists without duplicates"),
+    (duplicates([], "a"), section({}, "a"), "'a' exists with duplicates"),
+    (section({}, "a"), duplicates([], ""), "'default' cannot have duplicates"),
+])
+def test_a_name_has_duplicates_or_not(store: Store, first: bytes, second: bytes, message: str) -> None:
+    assert message in error(store.load(first + second))
+    output(store.load(first))
+    assert message in error(store.load(second))
+
+
+def test_a_directory_may_have_either_file_name(store: Store, tmp_path: Path) -> None:
+    directory = lmdb(tmp_path / "environment", section({b"k": b"lmdb"}))
+    assert "is an LMDB database" in error(run(*store.db, "stats", directory))
+    output(store.load(section({b"k": b"ours"})))
+    for name in ("data.ntdb", "data.mdb"):
+        (directory / "data.ntdb").unlink(missing_ok=True)
+        (directory / name).write_bytes(store.path.read_bytes())
+        assert parse(output(run(*store.db, "export", directory))) == {"": {b"k": b"ours"}}
+    (directory / "data.ntdb").write_bytes(store.path.read_bytes())
+    assert "two Needletail databases" in error(run(*store.db, "stats", directory))
+
+
+@pytest.mark.parametrize("flag", ["integerdup", "reversedup", "integerkey", "reversekey"])
 def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) -> None:
-    source = lmdb(tmp_path / "source", section({b"1234": b"v"}, "odd", f"{flag}=1"))
+    source = lmdb(tmp_path / "source", section({b"1234": b"5678"}, "odd", f"{flag}=1" + "\ndupsort=1" * flag.endswith("dup")))
     assert f"database 'odd' uses {flag}" in error(store.load(output(run("mdb_dump", "-a", source))))
     assert store.files() == []
 

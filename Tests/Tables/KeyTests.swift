@@ -1,6 +1,7 @@
 // The encoding of keys: its test vectors, and its properties for every type.
 
 import Foundation
+import NeedletailDumps
 import NeedletailTables
 import Testing
 
@@ -38,6 +39,19 @@ struct KeyTests {
     for type in sampleTypes {
       let rejected = try check(type)
       #expect((rejected == 0) == (type == [UInt8].self), "seed \(seed), \(type)")
+    }
+  }
+
+  @Test(arguments: seeds(2)) func aDuplicateOfADumpIsAPairOfByteArrays(seed: UInt64) {
+    var random = SeededGenerator(seed)
+    for _ in 0..<300 {
+      let (key, value) = ([UInt8].sample(&random), [UInt8].sample(&random))
+      #expect(Duplicates.join(key, value) == KeyEncoder.encode(Pair(key, value)), "seed \(seed)")
+      for bytes in [Duplicates.join(key, value), key + value] {
+        let pair = try? KeyDecoder.decode(Pair<[UInt8], [UInt8]>.self, from: bytes.span.bytes)
+        #expect(
+          Duplicates.split(bytes).map { [$0.key, $0.value] } == pair.map { [$0.first, $0.second] }, "seed \(seed)")
+      }
     }
   }
 

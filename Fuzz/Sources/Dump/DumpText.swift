@@ -12,6 +12,7 @@ struct DumpSection: Equatable {
 
   /// Nil for the unnamed database.
   var name: [UInt8]?
+  var hasDuplicates = false
   var entries: [Entry] = []
 }
 
@@ -32,7 +33,7 @@ enum DumpText {
   static func sections(_ input: inout Input) -> [DumpSection] {
     (0...input.byte() & 3).map { _ in
       DumpSection(
-        name: input.byte() & 3 == 0 ? nil : input.pick(names),
+        name: input.byte() & 3 == 0 ? nil : input.pick(names), hasDuplicates: input.byte() & 7 == 0,
         entries: (0..<input.byte() & 7).map { _ in entry(&input) })
     }
   }
@@ -51,7 +52,8 @@ enum DumpText {
     var text: [UInt8] = []
     for section in sections {
       var writer = DumpWriter(encoding: input.bool() ? .print : .bytevalue, mapSize: 1 << 20) { text += $0 }
-      writer.beginSection(name: section.name.map { String(decoding: $0, as: UTF8.self) })
+      writer.beginSection(
+        name: section.name.map { String(decoding: $0, as: UTF8.self) }, hasDuplicates: section.hasDuplicates)
       for bytes in section.entries.flatMap({ [$0.key, $0.value] }) { try writer.add(bytes.span.bytes) }
       try writer.endSection()
     }

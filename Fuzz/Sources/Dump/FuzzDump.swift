@@ -51,10 +51,11 @@ private func reader(_ text: [UInt8], _ chunkSize: Int) -> DumpReader {
 
 private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], DumpError> {
   var reader = reader(text, chunkSize)
+  reader.acceptsDuplicates = true
   var sections: [DumpSection] = []
   do {
     while let header = try reader.nextSection() {
-      var section = DumpSection(name: header.name.map { Array($0.utf8) })
+      var section = DumpSection(name: header.name.map { Array($0.utf8) }, hasDuplicates: header.hasDuplicates)
       while try reader.nextEntry() { section.entries.append(.init(key: reader.key, value: reader.value)) }
       sections.append(section)
     }
@@ -72,7 +73,13 @@ private func importing(_ sections: [DumpSection], into before: Contents) -> Cont
   guard !sections.isEmpty, !(hasUnnamed && names.contains(unnamed)) else { return nil }
   var contents = before
   for section in sections {
-    contents[section.name ?? unnamed, default: [:]].merge(section.entries.map { ($0.key, $0.value) }) { $1 }
+    let name = section.name ?? unnamed
+    let (tree, other) = section.hasDuplicates ? (name + [0], name) : (name, name + [0])
+    guard contents[other] == nil, other != unnamed else { return nil }
+    let entries = section.entries.map {
+      section.hasDuplicates ? (Duplicates.join($0.key, $0.value), []) : ($0.key, $0.value)
+    }
+    contents[tree, default: [:]].merge(entries) { $1 }
   }
   guard hasUnnamed || before[unnamed] != nil else { return contents }
   for name in names where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {

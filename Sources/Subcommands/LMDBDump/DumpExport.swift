@@ -11,17 +11,16 @@ struct DumpExport {
 
   /// Checks the tree `only`, or all trees, before any output: mdb_load would keep the first part of a failed export.
   init(_ snapshot: borrowing ReadTransaction, only: String?, progress: (_ entries: UInt64) -> Void) throws {
-    let names = try only.map { [$0] } ?? snapshot.treeNames()
+    let all = try snapshot.treeNames()
+    let names = only.map { [Self.tree(named: $0, among: all)] } ?? all
     // mdb_load puts a section without a name into the database that was named last.
     trees = names.filter { $0 == DumpFormat.unnamedTree } + names.filter { $0 != DumpFormat.unnamedTree }
-    for name in trees {
-      try checkName(name, snapshot)
-      var cursor = try snapshot.tree(name).cursor()
-      var isValid = try cursor.first()
-      while isValid {
-        if let entry = try cursor.entry() { try count(key: entry.key.byteCount, value: entry.value.byteCount, name) }
+    try checkNamesDiffer()
+    for tree in trees {
+      try checkName(of: tree, snapshot)
+      try Self.forEachEntry(of: tree, in: snapshot) { key, value in
+        try count(key: key.byteCount, value: value.byteCount, tree)
         progress(entries)
-        isValid = try cursor.next()
       }
     }
     let mebibyte: UInt64 = 1 << 20
@@ -36,38 +35,70 @@ struct DumpExport {
       try writer.endSection()
     }
     var written: UInt64 = 0
-    for name in trees {
-      writer.beginSection(name: name == DumpFormat.unnamedTree ? nil : name)
-      var cursor = try snapshot.tree(name).cursor()
-      var isValid = try cursor.first()
-      while isValid {
-        if let entry = try cursor.entry() {
-          try writer.add(entry.key)
-          try writer.add(entry.value)
-        }
+    for tree in trees {
+      let name = Duplicates.database(in: tree)
+      writer.beginSection(name: tree == DumpFormat.unnamedTree ? nil : name ?? tree, hasDuplicates: name != nil)
+      try Self.forEachEntry(of: tree, in: snapshot) { key, value in
+        try writer.add(key)
+        try writer.add(value)
         written += 1
         progress(written)
-        isValid = try cursor.next()
       }
       try writer.endSection()
     }
   }
 
+  /// A command line cannot contain the mark of a tree with duplicates.
+  private static func tree(named name: String, among trees: [String]) -> String {
+    let marked = Duplicates.tree(for: name)
+    let exists = { (name: String) in trees.contains { $0.utf8.elementsEqual(name.utf8) } }
+    return !exists(name) && exists(marked) ? marked : name
+  }
+
+  /// Visits the keys and values as LMDB stores them.
+  private static func forEachEntry(
+    of tree: String, in snapshot: borrowing ReadTransaction, _ visit: (RawSpan, RawSpan) throws -> Void
+  ) throws {
+    let name = Duplicates.database(in: tree)
+    var entries = try snapshot.tree(tree).entries()
+    while let entry = try entries.next() {
+      guard let name else {
+        try visit(entry.key, entry.value)
+        continue
+      }
+      guard entry.value.isEmpty, let (key, value) = Duplicates.split(entry.key.withUnsafeBytes { Array($0) }),
+        !key.isEmpty
+      else { throw DumpError("tree '\(name)' has an entry that is not a duplicate: export the others with --tree") }
+      try visit(key.span.bytes, value.span.bytes)
+    }
+  }
+
   private mutating func count(key: Int, value: Int, _ tree: String) throws(DumpError) {
-    guard key <= DumpFormat.lmdbKeyMax else {
+    let name = Duplicates.database(in: tree)
+    // LMDB stores duplicates as keys.
+    let (what, size) = name != nil && value > key ? ("value", value) : ("key", key)
+    guard size <= DumpFormat.lmdbKeyMax else {
       throw DumpError(
-        "tree '\(tree)' has a key of \(key) bytes, but LMDB's limit is \(DumpFormat.lmdbKeyMax): "
-          + "shorten such keys, or export the other trees with --tree")
+        "tree '\(name ?? tree)' has a \(what) of \(size) bytes, but LMDB's limit is \(DumpFormat.lmdbKeyMax): "
+          + "shorten such \(what)s, or export the other trees with --tree")
     }
     entries += 1
     // This allows for half-empty leaves, branch pages and values that are rounded up to whole pages.
     mapSize += 4 * UInt64(key + value + 32)
   }
 
-  private func checkName(_ name: String, _ snapshot: borrowing ReadTransaction) throws {
-    guard name != DumpFormat.unnamedTree else { return }
+  private func checkNamesDiffer() throws(DumpError) {
+    let all = Set(trees.map { Array($0.utf8) })
+    for name in trees.compactMap(Duplicates.database) where all.contains(Array(name.utf8)) {
+      throw DumpError("'\(name)' is both a plain tree and one with duplicates: export the other trees with --tree")
+    }
+  }
+
+  private func checkName(of tree: String, _ snapshot: borrowing ReadTransaction) throws {
+    guard tree != DumpFormat.unnamedTree else { return }
+    let name = Duplicates.database(in: tree) ?? tree
     let bytes = Array(name.utf8)
-    guard bytes.count <= DumpFormat.lmdbKeyMax, !bytes.contains(where: "\0\r\n".utf8.contains) else {
+    guard 1...DumpFormat.lmdbKeyMax ~= bytes.count, !bytes.contains(where: "\0\r\n".utf8.contains) else {
       throw DumpError(
         "tree \(String(name.prefix(64)).debugDescription): LMDB needs a name of at most \(DumpFormat.lmdbKeyMax) "
           + "bytes without NUL or line breaks: export the other trees with --tree")

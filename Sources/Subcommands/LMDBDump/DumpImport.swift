@@ -11,16 +11,20 @@ struct DumpImport {
   private let progress: (_ entries: UInt64) -> Void
   private var hasUnnamed = false
   private var names: Set<[UInt8]> = []
+  /// The trees of the file, including those of earlier sections.
+  private var trees: Set<[UInt8]> = []
 
   init(_ reader: DumpReader, progress: @escaping (_ entries: UInt64) -> Void) {
     self.reader = reader
+    self.reader.acceptsDuplicates = true
     self.progress = progress
   }
 
   /// Imports the whole dump in one update, so that a failure changes nothing.
   mutating func run(into database: Database) throws {
+    trees = try Self.trees(of: database)
     // An earlier import of the unnamed database may have left records of this dump's databases.
-    let hadUnnamed = try Self.hasUnnamedTree(database)
+    let hadUnnamed = trees.contains(Array(DumpFormat.unnamedTree.utf8))
     try database.update(.durable) { update in
       do {
         while let section = try reader.nextSection() { try load(section, update) }
@@ -42,13 +46,37 @@ struct DumpImport {
         "the unnamed database and the database '\(DumpFormat.unnamedTree)' would share one tree: "
           + "change the name in the dump's database= line")
     }
-    let tree = try update.tree(section.name ?? DumpFormat.unnamedTree)
+    let tree = try update.tree(claimTree(for: section))
     while try reader.nextEntry() {
-      try Self.store(reader.key, reader.value, in: tree, update)
+      if section.hasDuplicates {
+        try Self.store(Duplicates.join(reader.key, reader.value), [], in: tree, update)
+      } else {
+        try Self.store(reader.key, reader.value, in: tree, update)
+      }
       if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) { unmatchedRecords += 1 }
       entries += 1
       progress(entries)
     }
+  }
+
+  /// A name stands for a plain tree or for one with duplicates, never for both.
+  private mutating func claimTree(for section: DumpReader.Section) throws(DumpError) -> String {
+    let name = section.name ?? DumpFormat.unnamedTree
+    guard !section.hasDuplicates || name != DumpFormat.unnamedTree else {
+      throw DumpError(
+        line: reader.line,
+        "the tree '\(name)' cannot have duplicates: give the database another name in a database= line of the dump")
+    }
+    let marked = Duplicates.tree(for: name)
+    let (tree, other) = section.hasDuplicates ? (marked, name) : (name, marked)
+    guard !trees.contains(Array(other.utf8)) else {
+      throw DumpError(
+        line: reader.line,
+        "the tree '\(name)' exists \(section.hasDuplicates ? "without" : "with") duplicates: "
+          + "change the name in the dump's database= line")
+    }
+    trees.insert(Array(tree.utf8))
+    return tree
   }
 
   private static func store(
@@ -63,10 +91,10 @@ struct DumpImport {
     try update.put(key.span.bytes, value.span.bytes, in: tree)
   }
 
-  private static func hasUnnamedTree(_ database: Database) throws(DatabaseError) -> Bool {
+  private static func trees(of database: Database) throws(DatabaseError) -> Set<[UInt8]> {
     var reader = try database.reader()
     let snapshot = reader.begin()
-    return try snapshot.treeNames().contains(DumpFormat.unnamedTree)
+    return Set(try snapshot.treeNames().map { Array($0.utf8) })
   }
 
   /// LMDB's records of named databases are not user data. Only a matching name proves that an entry is one.

@@ -18,9 +18,10 @@ struct DumpWriter {
   }
 
   /// `name` is nil for the unnamed database.
-  mutating func beginSection(name: String?) {
+  mutating func beginSection(name: String?, hasDuplicates: Bool = false) {
     let database = name.map { "database=\($0)\n" } ?? ""
-    buffer += "VERSION=3\nformat=\(encoding.rawValue)\n\(database)type=btree\nmapsize=\(mapSize)\nHEADER=END\n".utf8
+    buffer += "VERSION=3\nformat=\(encoding.rawValue)\n\(database)type=btree\nmapsize=\(mapSize)\n".utf8
+    buffer += "\(hasDuplicates ? "dupsort=1\n" : "")HEADER=END\n".utf8
   }
 
   /// Writes the line of a key or a value.
