@@ -85,7 +85,8 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
         raise fail(f"building from source requires {headers}/Python.h; on Debian, install python3-dev")
     library = build_library()
     name, tag = f"needletail-{version()}", "cp311-abi3-" + sysconfig.get_platform().replace("-", "_")
-    files = {f"needletail/{path.name}": path.read_bytes() for path in sorted(ROOT.glob("python/needletail/*.*"))} | {
+    sources = sorted([*ROOT.glob("python/needletail/*.*"), *ROOT.glob("python/needletail/_path/*.py")])
+    files = {str(path.relative_to(ROOT / "python")): path.read_bytes() for path in sources} | {
         "needletail/_engine.abi3.so": build_extension(library, headers),
         f"needletail/{LIBRARY}": library.read_bytes(),
         f"{name}.dist-info/licenses/LICENSE": (ROOT / "LICENSE").read_bytes(),

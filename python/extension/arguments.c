@@ -37,10 +37,11 @@ bool parse_flag(PyObject *object, bool *flag) {
   return truth >= 0;
 }
 
-bool parse_put_flags(PyObject *overwrite, PyObject *append, uint32_t *flags) {
-  bool overwrites = true, appends = false;
-  if (!parse_flag(overwrite, &overwrites) || !parse_flag(append, &appends)) return false;
-  *flags = (overwrites ? 0 : NT_NO_OVERWRITE) | (appends ? NT_APPEND : 0);
+bool parse_put_flags(PyObject *const arguments[3], uint32_t *flags) {
+  bool dupdata = true, overwrites = true, appends = false;
+  if (!parse_flag(arguments[0], &dupdata) || !parse_flag(arguments[1], &overwrites) || !parse_flag(arguments[2], &appends))
+    return false;
+  *flags = (dupdata ? 0 : NO_DUPDATA) | (overwrites ? 0 : NT_NO_OVERWRITE) | (appends ? NT_APPEND : 0);
   return true;
 }
 
@@ -66,7 +67,7 @@ static PyObject *copy_key(PyObject *object) {
 PyObject *parse_search_key(PyObject *object, nt_bytes *key) {
   if (PyBytes_CheckExact(object) && !is_key_size(Py_SIZE(object))) return NULL;
   PyObject *owner = PyBytes_CheckExact(object) ? Py_NewRef(object) : copy_key(object);
-  if (owner) *key = (nt_bytes){PyBytes_AsString(owner), (size_t)Py_SIZE(owner)};
+  if (owner) *key = object_bytes(owner);
   return owner;
 }
 

@@ -63,6 +63,13 @@ static bool batch_make_results(Batch *batch, Transaction *txn) {
   return true;
 }
 
+static bool batch_find_duplicates(Batch *batch, Transaction *txn, nt_tree *tree) {
+  for (Py_ssize_t at = 0; at < batch->count; at++) {
+    if (!(batch->results[at] = duplicates_get(txn, tree, batch->keys[at]))) return false;
+  }
+  return true;
+}
+
 static PyObject *batch_take_result(Batch *batch, Transaction *txn, Py_ssize_t at) {
   PyObject *raw = batch->results[at];
   batch->results[at] = NULL;
@@ -75,7 +82,10 @@ PyObject *batch_get_many(Transaction *txn, FASTCALL_PARAMETERS) {
   Database *db = txn->db;
   nt_tree *tree;
   if (!batch_parse(&batch, argument[0]) || !parse_database(argument[1], txn->env, &db) ||
-      !database_enter(db, txn, &tree) || !batch_search(&batch, txn, tree) || !batch_make_results(&batch, txn))
+      !database_enter(db, txn, &tree))
+    return NULL;
+  if (has_duplicates(db) ? !batch_find_duplicates(&batch, txn, tree)
+                         : !batch_search(&batch, txn, tree) || !batch_make_results(&batch, txn))
     return NULL;
   OWNED list = PyList_New(batch.count);
   for (Py_ssize_t at = 0; list && at < batch.count; at++) {
@@ -97,14 +107,65 @@ static PyObject *list_found(Batch *batch, Transaction *txn, bool with_values) {
   return Py_XNewRef(list);
 }
 
+/* Making a result may run Python code, so each step enters the cursor again. */
+static bool list_values(Cursor *cursor, nt_bytes key, bool all_values, Part parts, PyObject *list) {
+  Entry entry;
+  if (!cursor_enter(cursor) || !cursor_seek(cursor, key, true)) return false;
+  if (cursor->positioned && !cursor_move(cursor, NT_CURRENT, parts, &entry)) return false;
+  while (cursor->positioned) {
+    OWNED item = cursor_result(cursor, parts, &entry);
+    if (!item || PyList_Append(list, item) < 0) return false;
+    if (!all_values) break;
+    if (!cursor_enter(cursor) || !cursor_move(cursor, NEXT_DUP, parts, &entry)) return false;
+  }
+  return true;
+}
+
+static PyObject *list_duplicates(Cursor *cursor, PyObject *keys, bool all_values, bool with_values) {
+  if (all_values && !with_values) return PyErr_Format(PyExc_TypeError, "dupdata=True needs values=True");
+  BATCH batch = {0};
+  OWNED list = batch_parse(&batch, keys) && cursor_enter(cursor) ? PyList_New(0) : NULL;
+  for (Py_ssize_t at = 0; list && at < batch.count; at++) {
+    if (!list_values(cursor, batch.keys[at], all_values, with_values ? PART_ITEM : PART_KEY, list)) return NULL;
+  }
+  return Py_XNewRef(list);
+}
+
+/* Checks the sizes that dupfixed_bytes and keyfixed promise. With keyfixed, joins all keys and values in one buffer. */
+static PyObject *fix_sizes(PyObject *items, Py_ssize_t value_size, bool has_fixed_keys) {
+  OWNED parts = PyList_New(0);
+  Py_ssize_t first_size = 0;
+  for (Py_ssize_t at = 0; parts && at < PyList_Size(items); at++) {
+    PyObject *item = PyList_GetItem(items, at), *key = PyTuple_GetItem(item, 0), *value = PyTuple_GetItem(item, 1);
+    if (at == 0) first_size = PyObject_Size(key);
+    if (PyObject_Size(value) != value_size)
+      return PyErr_Format(PyExc_ValueError, "dupfixed_bytes is %zd, but a value has %zd bytes", value_size,
+                          PyObject_Size(value));
+    if (!has_fixed_keys) continue;
+    if (PyObject_Size(key) != first_size) return PyErr_Format(PyExc_ValueError, "keyfixed=True needs keys of one size");
+    if (PyList_Append(parts, key) < 0 || PyList_Append(parts, value) < 0) return NULL;
+  }
+  if (!parts || !has_fixed_keys) return parts ? Py_NewRef(items) : NULL;
+  OWNED separator = raw_copy(NO_BYTES);
+  OWNED joined = separator ? PyObject_CallMethod(separator, "join", "O", parts) : NULL;
+  return joined ? PyMemoryView_FromObject(joined) : NULL;
+}
+
 PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "getmulti", 1, {"keys", "dupdata", "dupfixed_bytes", "keyfixed", "values"});
-  bool has_fixed_values = false, has_fixed_keys = false, with_values = true;
-  if (!parse_flag(argument[2], &has_fixed_values) || !parse_flag(argument[3], &has_fixed_keys) ||
-      !parse_flag(argument[4], &with_values))
+  bool all_values = false, has_fixed_keys = false, with_values = true;
+  Py_ssize_t value_size = argument[2] ? PyNumber_AsSsize_t(argument[2], PyExc_OverflowError) : 0;
+  if ((value_size == -1 && PyErr_Occurred()) || !parse_flag(argument[1], &all_values) ||
+      !parse_flag(argument[3], &has_fixed_keys) || !parse_flag(argument[4], &with_values))
     return NULL;
-  if (has_fixed_values || has_fixed_keys)
-    return raise_error("IncompatibleError", "dupfixed_bytes and keyfixed need dupsort, which is not supported");
+  if (value_size || has_fixed_keys) {
+    if (!cursor->pairs) return raise_error("IncompatibleError", "dupfixed_bytes and keyfixed need dupsort=True");
+    if (!all_values || !value_size)
+      return PyErr_Format(PyExc_TypeError, "keyfixed needs dupfixed_bytes, which needs dupdata=True");
+    OWNED items = list_duplicates(cursor, argument[0], true, with_values);
+    return items ? fix_sizes(items, value_size, has_fixed_keys) : NULL;
+  }
+  if (cursor->pairs) return list_duplicates(cursor, argument[0], all_values, with_values);
   BATCH batch = {0};
   nt_tree *tree;
   if (!batch_parse(&batch, argument[0]) || !cursor_enter_tree(cursor, &tree) ||
@@ -115,33 +176,34 @@ PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
 }
 
 /* Returns the key's owner. The iterable may have ended the transaction, so each item enters it again. */
-static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_bytes *key, bool *was_written) {
+static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_bytes *key, Pair *pair, bool *was_written) {
   if (!PyTuple_Check(item) || PyTuple_Size(item) != 2)
     return PyErr_Format(PyExc_TypeError, "putmulti() expects (key, value) tuples");
   nt_tree *tree;
   VALUE_BUFFER value = {0};
   OWNED owner = parse_key(PyTuple_GetItem(item, 0), key);
   if (!owner || !parse_value(PyTuple_GetItem(item, 1), &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
-  int code = nt_put(cursor->txn->handle, tree, *key, buffer_bytes(&value), flags);
+  int code = record_store(cursor->txn, cursor->db, tree, key, &value, flags, pair);
   *was_written = code == NT_OK;
-  return code == NT_EXISTS || edited(cursor->txn, code) ? Py_NewRef(owner) : NULL;
+  return code == RAISED ? NULL : Py_NewRef(owner);
 }
 
-PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
+HOT PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "putmulti", 1, {"items", "dupdata", "overwrite", "append"});
   uint32_t flags;
-  if (!parse_put_flags(argument[2], argument[3], &flags)) return NULL;
+  if (!parse_put_flags(argument + 1, &flags)) return NULL;
   OWNED items = PyObject_GetIter(argument[0]);
   if (!items) return NULL;
   Py_ssize_t consumed = 0, added = 0;
   nt_bytes key = {0};
+  PAIR pair = {0};
   bool was_written = false;
   OWNED owner = NULL;
   for (;; consumed++) {
     OWNED item = PyIter_Next(items);
     if (!item) break;
     Py_XDECREF(owner);
-    if (!(owner = put_item(cursor, item, flags, &key, &was_written))) return NULL;
+    if (!(owner = put_item(cursor, item, flags, &key, &pair, &was_written))) return NULL;
     added += was_written;
   }
   if (PyErr_Occurred() || !cursor_enter(cursor) || (owner && !cursor_follow_put(cursor, key, flags, was_written)))

@@ -15,7 +15,7 @@ static bool find_tree(Database *db, Transaction *txn) {
   uint64_t count;
   nt_tree *tree = db->handle;
   int code = db->attachment_id == txn->attachment_id ? nt_count(txn->handle, tree, &count)
-                                                     : nt_tree_open(txn->handle, name, 0, &tree);
+                                                     : nt_tree_open_bytes(txn->handle, object_bytes(db->name), 0, &tree);
   if (code == NT_NOT_FOUND)
     return raise_error("_MissingDatabaseError", "the database '%s' does not exist in this transaction", name);
   if (!succeeded(code)) return false;
@@ -36,14 +36,18 @@ bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
 
 static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   PyObject *env, *name;
-  static char *names[] = {"env", "name", NULL};
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O", names, types_of(type)->environment, &env, &name)) return NULL;
-  char *text;
-  if (name != Py_None && PyBytes_AsStringAndSize(name, &text, NULL) < 0) return NULL;
+  int dupsort = false, dupfixed = false;
+  static char *names[] = {"env", "name", "dupsort", "dupfixed", NULL};
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O|pp", names, types_of(type)->environment, &env, &name, &dupsort,
+                                   &dupfixed) ||
+      (name != Py_None && PyBytes_Size(name) < 0))
+    return NULL;
   Database *db = (Database *)PyType_GenericAlloc(type, 0);
   if (!db) return NULL;
   db->env = (Environment *)Py_NewRef(env);
   db->name = name == Py_None ? NULL : Py_NewRef(name);
+  db->dupsort = dupsort && db->name;
+  db->dupfixed = dupfixed;
   return (PyObject *)db;
 }
 
@@ -53,18 +57,21 @@ static void database_dealloc(Database *db) {
   free_object(db);
 }
 
-static PyObject *database_flags(Database *Py_UNUSED(db), FASTCALL_PARAMETERS) {
+static PyObject *boolean(bool value) { return value ? Py_True : Py_False; }
+
+static PyObject *database_flags(Database *db, FASTCALL_PARAMETERS) {
   PARSE(argument, "flags", 0, {"txn"});
-  return Py_BuildValue("{sOsOsOsOsO}", "reverse_key", Py_False, "dupsort", Py_False, "integerkey", Py_False,
-                       "integerdup", Py_False, "dupfixed", Py_False);
+  return Py_BuildValue("{sOsOsOsOsO}", "reverse_key", Py_False, "dupsort", boolean(db->dupsort), "integerkey",
+                       Py_False, "integerdup", Py_False, "dupfixed", boolean(db->dupfixed));
 }
 
 static PyObject *database_reduce(Database *db, NO_PARAMETERS) {
-  return Py_BuildValue("O(OO)", db->env->types->database, db->env, db->name ? db->name : Py_None);
+  return Py_BuildValue("O(OOOO)", db->env->types->database, db->env, db->name ? db->name : Py_None,
+                       boolean(db->dupsort), boolean(db->dupfixed));
 }
 
 static PyMethodDef methods[] = {
-    FASTCALL("flags", database_flags, "flags($self, /, txn=None)\n--\n\nReturn LMDB's flags. All are False."),
+    FASTCALL("flags", database_flags, "flags($self, /, txn=None)\n--\n\nReturn the flags of open_db()."),
     NOARGS("__reduce__", database_reduce, NULL),
     {0},
 };

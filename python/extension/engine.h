@@ -50,6 +50,27 @@ typedef struct {
   uint64_t device, inode;
 } FileID;
 
+#define NO_BYTES ((nt_bytes){"", 0})
+static inline nt_bytes drop_first(nt_bytes bytes, size_t count) {
+  return (nt_bytes){(const char *)bytes.data + count, bytes.size - count};
+}
+static inline bool starts_with(nt_bytes bytes, nt_bytes prefix) {
+  return bytes.size >= prefix.size && memcmp(bytes.data, prefix.data, prefix.size) == 0;
+}
+static inline bool are_equal(nt_bytes a, nt_bytes b) { return a.size == b.size && starts_with(a, b); }
+/* object is a bytes object. */
+static inline nt_bytes object_bytes(PyObject *object) {
+  return (nt_bytes){PyBytes_AsString(object), (size_t)Py_SIZE(object)};
+}
+
+/* A key and one of its duplicates, as they are stored: see pairs.c. All zeros is an empty one. */
+typedef struct {
+  size_t size, key_size; /* the key's size includes its terminator */
+  unsigned char *heap;   /* replaces small unless it is NULL */
+  size_t capacity;       /* of heap */
+  unsigned char small[64];
+} Pair;
+
 /* The state of the module. Each interpreter has its own, which is never freed. */
 typedef struct {
   PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *local_store, *key_value;
@@ -99,10 +120,14 @@ typedef struct {
 typedef struct {
   PyObject_HEAD
   Environment *env;
-  PyObject *name;  /* bytes; NULL for the main database */
+  PyObject *name;  /* bytes: the name of the tree; NULL for the main database */
   nt_tree *handle; /* valid only in transactions with the same attachment_id */
   unsigned long attachment_id;
+  bool dupsort;  /* the tree's keys are pairs */
+  bool dupfixed; /* has no effect */
 } Database;
+
+static inline bool has_duplicates(const Database *db) { return db && db->dupsort; }
 
 typedef enum { TRANSACTION_ENDED, TRANSACTION_ACTIVE, TRANSACTION_ENDED_BY_CLOSE } TransactionState;
 
@@ -139,6 +164,12 @@ typedef struct {
   bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
   bool is_ahead; /* with deleted_key: the cursor has not shown the handle's entry yet */
   Link link;
+  /* For a database with duplicates: see duplicate_moves.c. */
+  nt_tree *pairs;       /* its tree; NULL in a plain database */
+  bool is_key_deleted;  /* with is_ahead: no value of the key was left */
+  uint8_t searches_due; /* before a move to another key tries steps again */
+  PyObject *key_object; /* the decoded key, or NULL until it is needed */
+  Pair key;             /* without a value; empty until the cursor's first search or entry */
 } Cursor;
 
 /* module.c */
@@ -167,6 +198,8 @@ bool yield_to_threads(void);
 /* A HOT function inlines all that it calls, across files, except the COLD functions. */
 #define HOT __attribute__((flatten))
 #define COLD __attribute__((cold, noinline))
+/* Keeps a function for duplicates out of the HOT functions of plain databases. */
+#define APART __attribute__((noinline))
 
 static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
 /* A reference that is released at the end of its scope. */
@@ -183,7 +216,7 @@ COLD void *raise_error(const char *class_name, const char *format, ...);
 COLD void *raise_code(int code);
 void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 void *raise_write_excluded(Environment *env);
-/* Whether code is NT_OK. Raises otherwise. */
+/* Whether code is NT_OK. Raises otherwise, unless it is RAISED. */
 bool succeeded(int code);
 /* The same for an edit. The library's message for a read transaction would name a flag of the C API. */
 bool edited(Transaction *txn, int code);
@@ -213,7 +246,9 @@ static inline bool parse_arguments(const Signature *signature, FASTCALL_PARAMETE
 
 /* Leaves *flag unchanged if object is NULL. */
 bool parse_flag(PyObject *object, bool *flag);
-bool parse_put_flags(PyObject *overwrite, PyObject *append, uint32_t *flags);
+/* Converts dupdata, overwrite and append to the flags of nt_put and NO_DUPDATA. */
+enum { NO_DUPDATA = 1 << 30 };
+bool parse_put_flags(PyObject *const arguments[3], uint32_t *flags);
 /* Returns the immutable object that owns *key. A search key may be empty. */
 PyObject *parse_search_key(PyObject *object, nt_bytes *key);
 PyObject *parse_key(PyObject *object, nt_bytes *key);
@@ -286,12 +321,40 @@ PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_pop(Transaction *txn, FASTCALL_PARAMETERS);
-/* Returns the previous raw value or None. A NULL value deletes the key. */
-PyObject *record_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value);
+/* Returns NT_OK, NT_EXISTS or RAISED. With duplicates, *key becomes the bytes of *pair, where a cursor goes. */
+int record_store(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value,
+                 uint32_t flags, Pair *pair);
+/* Returns the previous raw value or None. A NULL value deletes the key, or its first duplicate. */
+PyObject *record_exchange(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
+
+/* pairs.c */
+
+void pair_free(Pair *pair);
+#define PAIR __attribute__((cleanup(pair_free))) Pair
+static inline nt_bytes pair_bytes(const Pair *pair) { return (nt_bytes){pair->heap ? pair->heap : pair->small, pair->size}; }
+/* The entries of a key are those that start with these bytes. */
+static inline nt_bytes pair_key(const Pair *pair) { return (nt_bytes){pair_bytes(pair).data, pair->key_size}; }
+bool pair_join(Pair *pair, nt_bytes key, nt_bytes value);
+/* Sets pair to the key of an entry, without a value. */
+bool pair_take_key(Pair *pair, nt_bytes stored);
+/* Sets pair to bytes that sort after all values of an entry's key, and before the next key. */
+bool pair_pass_key(Pair *pair, nt_bytes stored);
+PyObject *pair_decode_key(const Pair *pair);
+
+/* duplicates.c */
+
+/* Returns the first raw value or None. */
+APART PyObject *duplicates_get(Transaction *txn, nt_tree *tree, nt_bytes key);
+/* Returns the library's code or RAISED. *pair is the entry, or only its key if NT_NO_OVERWRITE has rejected it. */
+APART int duplicates_put(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes value, uint32_t flags, Pair *pair);
+/* Returns NT_OK, NT_NOT_FOUND or RAISED. */
+int duplicates_delete(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes value, bool all_values);
+PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value);
 
 /* trees.c: operations on whole databases. */
 
-PyObject *tree_open(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *tree_kinds(Transaction *txn, PyObject *name);
+PyObject *tree_create(Transaction *txn, PyObject *name);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
@@ -312,28 +375,49 @@ typedef enum { PART_KEY = 1, PART_VALUE = 2, PART_ITEM = PART_KEY | PART_VALUE }
 typedef struct {
   nt_bytes key, value;
 } Entry;
+/* The operations that only a database with duplicates has, after those of nt_cursor_get. */
+enum { NEXT_DUP = NT_CURRENT + 1, PREV_DUP, NEXT_NODUP, PREV_NODUP, FIRST_DUP, LAST_DUP };
 
 PyObject *cursor_open(Transaction *txn, PyObject *db);
 bool cursor_enter(Cursor *cursor);
 bool cursor_enter_tree(Cursor *cursor, nt_tree **tree);
-/* Sets cursor->positioned, and the parts of *entry. For NT_SEEK, entry->key is also the input. */
+/* Sets cursor->positioned, and what cursor_result needs of *entry. For NT_SEEK, entry->key is the stored key to seek. */
 bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry);
+/* The same for an operation of nt_cursor_get, as if the database were plain. */
+bool cursor_move_handle(Cursor *cursor, int operation, Part parts, Entry *entry);
 bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact);
-/* Moves to where a put of key leaves the cursor. */
+/* Moves to where record_store leaves the cursor. key is as that has set it. */
 bool cursor_follow_put(Cursor *cursor, nt_bytes key, uint32_t flags, bool was_written);
 PyObject *cursor_result(Cursor *cursor, Part parts, const Entry *entry);
 void cursor_free_handle(Cursor *cursor);
 
+/* duplicate_moves.c */
+
+/* What an entry must share with the target of a search. */
+typedef enum { MATCH_NOTHING, MATCH_KEY, MATCH_PAIR } Match;
+
+/* As cursor_move. Sets only entry->value. */
+bool duplicates_move(Cursor *cursor, int operation, Entry *entry);
+bool duplicates_seek(Cursor *cursor, nt_bytes key, nt_bytes value, Match match);
+/* The raw key of a positioned cursor. */
+PyObject *duplicates_key(Cursor *cursor);
+PyObject *duplicates_count(Cursor *cursor);
+/* The cursor must be on an entry. */
+bool duplicates_delete_current(Cursor *cursor, nt_tree *tree, bool all_values);
+
 /* gaps.c */
 
-/* To be called after key was deleted from tree. except may be NULL. */
+/* To be called after entries that start with key were deleted from tree. except may be NULL. */
 bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *except);
 /* Prepares a cursor with a deleted_key for *operation, which it may replace. */
 COLD bool gap_leave(Cursor *cursor, int *operation);
 
 /* iterator.c */
 
+/* Starts at an end if the cursor is unpositioned. */
 PyObject *iterator_new(Cursor *cursor, int step, Part parts);
+/* Is empty if the cursor is unpositioned. */
+PyObject *iterator_from_position(Cursor *cursor, int step, Part parts);
 
 /* local.c */
 

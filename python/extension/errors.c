@@ -104,7 +104,7 @@ void *raise_open_error(Environment *env, const Attachment *attempt, int code) {
   return raise_code(code);
 }
 
-bool succeeded(int code) { return code == NT_OK || raise_code(code); }
+bool succeeded(int code) { return code == NT_OK || (code != RAISED && raise_code(code)); }
 
 bool edited(Transaction *txn, int code) {
   if (code != NT_NOT_WRITABLE || txn->write) return succeeded(code);

@@ -12,7 +12,7 @@ static int compare(nt_bytes a, nt_bytes b) {
 
 static bool is_result(int code) { return code == NT_NOT_FOUND || succeeded(code); }
 
-/* The cursor is on a key like the one that was deleted from tree, but may belong to another tree. */
+/* The cursor's key starts like those that were deleted from tree, but it may be longer or belong to another tree. */
 static bool open_gap(Cursor *cursor, nt_tree *tree) {
   uint64_t left;
   int code = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL);
@@ -26,6 +26,7 @@ static bool open_gap(Cursor *cursor, nt_tree *tree) {
   if (!cursor->deleted_key && !(cursor->deleted_key = raw_copy(cursor->last_key))) return false;
   code = nt_cursor_get(cursor->handle, NT_NEXT, &cursor->last_key, NULL);
   cursor->on_entry = code == NT_OK;
+  if (!cursor->is_ahead) cursor->is_key_deleted = false;
   cursor->is_ahead = true;
   return is_result(code);
 }
@@ -33,7 +34,7 @@ static bool open_gap(Cursor *cursor, nt_tree *tree) {
 bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *except) {
   for (Link *node = txn->cursors.next; node != &txn->cursors; node = node->next) {
     Cursor *cursor = LINK_OWNER(Cursor, node);
-    if (cursor != except && cursor->on_entry && compare(cursor->last_key, key) == 0 && !open_gap(cursor, tree))
+    if (cursor != except && cursor->on_entry && starts_with(cursor->last_key, key) && !open_gap(cursor, tree))
       return false;
   }
   return true;
@@ -48,7 +49,7 @@ static bool find_refill(Cursor *cursor, nt_bytes deleted, bool *found) {
 }
 
 bool gap_leave(Cursor *cursor, int *operation) {
-  nt_bytes deleted = {PyBytes_AsString(cursor->deleted_key), (size_t)Py_SIZE(cursor->deleted_key)};
+  nt_bytes deleted = object_bytes(cursor->deleted_key);
   bool was_ahead = cursor->is_ahead, is_refilled = false, succeeds = true;
   cursor->is_ahead = false;
   if (*operation == NT_PREV) {

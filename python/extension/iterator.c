@@ -11,18 +11,24 @@ typedef struct {
 /* As in py-lmdb, a put does not give an iterator its start: after putmulti(), a new cursor yields all entries. */
 static bool move_to_start(Cursor *cursor, int step) {
   Entry entry;
+  bool is_forward = step == NT_NEXT || step == NEXT_NODUP;
   if (cursor->positioned && !cursor->by_put) {
-    if (step == NT_NEXT || !cursor->txn->write) return true;
-    /* The entry may have been deleted. If it was the last one, all others are still to come. */
+    if (is_forward || !cursor->txn->write) return true;
+    /* The entry may have been deleted. If it was the last one, or the last of its key, the earlier ones are to come. */
     if (!cursor_move(cursor, NT_CURRENT, PART_KEY, &entry)) return false;
+    if (!cursor->positioned && cursor->pairs && cursor->on_entry) return cursor_move(cursor, NT_PREV, PART_KEY, &entry);
     Py_CLEAR(cursor->deleted_key);
     if (cursor->positioned) return true;
   }
-  return cursor_move(cursor, step == NT_NEXT ? NT_FIRST : NT_LAST, PART_KEY, &entry);
+  return cursor_move(cursor, is_forward ? NT_FIRST : NT_LAST, PART_KEY, &entry);
 }
 
 PyObject *iterator_new(Cursor *cursor, int step, Part parts) {
-  if (!cursor_enter(cursor) || !move_to_start(cursor, step)) return NULL;
+  return cursor_enter(cursor) && move_to_start(cursor, step) ? iterator_from_position(cursor, step, parts) : NULL;
+}
+
+PyObject *iterator_from_position(Cursor *cursor, int step, Part parts) {
+  if (!cursor_enter(cursor)) return NULL;
   Iterator *iterator = (Iterator *)PyType_GenericAlloc(cursor->txn->env->types->iterator, 0);
   if (!iterator) return NULL;
   iterator->cursor = (Cursor *)Py_NewRef((PyObject *)cursor);

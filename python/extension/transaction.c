@@ -133,7 +133,7 @@ static bool begin(Environment *env, Transaction *txn, bool writes) {
     if ((code == NT_BUSY && writes) || (code == WAIT_PENDING && !Py_IsInitialized())) {
       if (!environment_await_writing(env, &deadline)) return false;
     } else if (code != NT_REPLACED && code != WAIT_PENDING) {
-      return code != RAISED && succeeded(code);
+      return succeeded(code);
     }
     if (PyErr_CheckSignals() < 0) return false;
   }
@@ -243,19 +243,22 @@ static void transaction_dealloc(Transaction *txn) {
 
 static PyMethodDef methods[] = {
     FASTCALL("get", record_get,
-             "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default."),
+             "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default. With dupsort, "
+             "return its first value."),
     FASTCALL("contains", record_contains,
              "contains($self, /, key, db=None)\n--\n\nReturn whether key exists, without reading its value."),
     FASTCALL("get_many", batch_get_many,
              "get_many($self, /, keys, db=None)\n--\n\nReturn the keys' values, with None for a missing key."),
     FASTCALL("put", record_put,
              "put($self, /, key, value, dupdata=True, overwrite=True, append=False, db=None)\n--\n\n"
-             "Set key to value. Return False if overwrite=False or append=True prevents that."),
+             "Set key to value, or with dupsort add the value. Return False if dupdata=False, overwrite=False or "
+             "append=True prevents that."),
     FASTCALL("replace", record_replace,
              "replace($self, /, key, value, db=None)\n--\n\nSet key to value. Return the previous value, or None."),
     FASTCALL("pop", record_pop, "pop($self, /, key, db=None)\n--\n\nDelete key. Return its value, or None."),
     FASTCALL("delete", record_delete,
-             "delete($self, /, key, value=b'', db=None)\n--\n\nDelete key. Return whether it existed. Ignores value."),
+             "delete($self, /, key, value=b'', db=None)\n--\n\n"
+             "Delete key, or with dupsort and a value only that value. Return whether it existed."),
     FASTCALL("drop", tree_drop,
              "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
     FASTCALL("stat", tree_stat,
@@ -265,7 +268,8 @@ static PyMethodDef methods[] = {
     NOARGS("id", id_method, "id($self, /)\n--\n\nReturn the number of the commit that this transaction sees or makes."),
     NOARGS("commit", commit_method, "commit($self, /)\n--\n\nCommit the transaction."),
     NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
-    FASTCALL("_open_tree", tree_open, NULL),
+    {"_tree_kinds", (PyCFunction)tree_kinds, METH_O, NULL},
+    {"_create_tree", (PyCFunction)tree_create, METH_O, NULL},
     NOARGS("_check_entries", check_entries, NULL),
     NOARGS("_tree_names", tree_names, NULL),
     NOARGS("__enter__", return_self, NULL),

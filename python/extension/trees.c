@@ -1,27 +1,33 @@
 /* The methods of Transaction that create, list, measure or delete databases. */
 #include "engine.h"
 
-/* Returns whether the database exists afterwards. */
-PyObject *tree_open(Transaction *txn, FASTCALL_PARAMETERS) {
-  PARSE(argument, "_open_tree", 2, {"name", "create"});
-  char *name;
-  bool create = false;
-  if (PyBytes_AsStringAndSize(argument[0], &name, NULL) < 0 || !parse_flag(argument[1], &create) ||
-      !transaction_enter(txn))
-    return NULL;
+/* Bit 0 is set if a tree has this name, and bit 1 if one has it with the mark of duplicates. */
+PyObject *tree_kinds(Transaction *txn, PyObject *name) {
+  if (PyBytes_Size(name) < 0 || !transaction_enter(txn)) return NULL;
   nt_tree *tree;
-  int code = nt_tree_open(txn->handle, name, 0, &tree);
-  if (code == NT_NOT_FOUND && create) code = nt_tree_open(txn->handle, name, NT_CREATE, &tree);
-  return code == NT_NOT_FOUND || edited(txn, code) ? PyBool_FromLong(code == NT_OK) : NULL;
+  nt_bytes bytes = object_bytes(name);
+  int plain = nt_tree_open_bytes(txn->handle, bytes, 0, &tree);
+  if (plain != NT_NOT_FOUND && !succeeded(plain)) return NULL;
+  /* The mark is the zero byte that follows every bytes object. It makes the longest name invalid. */
+  bytes.size++;
+  int marked = nt_tree_open_bytes(txn->handle, bytes, 0, &tree);
+  if (marked != NT_NOT_FOUND && marked != NT_INVALID && !succeeded(marked)) return NULL;
+  return PyLong_FromLong((plain == NT_OK) | (marked == NT_OK) << 1);
+}
+
+PyObject *tree_create(Transaction *txn, PyObject *name) {
+  nt_tree *tree;
+  if (PyBytes_Size(name) < 0 || !transaction_enter(txn)) return NULL;
+  return edited(txn, nt_tree_open_bytes(txn->handle, object_bytes(name), NT_CREATE, &tree)) ? Py_NewRef(Py_None) : NULL;
 }
 
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {
-  const char *const *names;
+  const nt_bytes *names;
   size_t count;
   OWNED list = PyList_New(0);
-  if (!list || !transaction_enter(txn) || !succeeded(nt_tree_names(txn->handle, &names, &count))) return NULL;
+  if (!list || !transaction_enter(txn) || !succeeded(nt_tree_names_bytes(txn->handle, &names, &count))) return NULL;
   for (size_t at = 0; at < count; at++) {
-    OWNED name = PyBytes_FromString(names[at]);
+    OWNED name = raw_copy(names[at]);
     if (!name || PyList_Append(list, name) < 0) return NULL;
   }
   return Py_NewRef(list);

@@ -3,13 +3,14 @@
 import contextlib
 import importlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ._copy import Entry, append_all
 from ._engine import Transaction
-from ._environment import LMDB_FILE, MAIN_TREE, copy_mode, data_file, is_lmdb_file
+from ._environment import DUPSORT_MARK, MAIN_TREE, copy_mode
 from ._errors import Error, IncompatibleError, InvalidError
+from ._files import LMDB_FILE, is_lmdb_file
 from ._progress import Progress
 from ._staging import new_database, sync
 
@@ -45,9 +46,19 @@ class Source:
             return False
         return True
 
-    def check_flags(self, db: Any, title: str) -> None:
-        if flags := [flag for flag, is_set in db.flags(self.txn).items() if is_set]:
-            raise IncompatibleError(f"{title} uses {' and '.join(flags)}, which Needletail does not support")
+    def has_duplicates(self, db: Any, title: str, is_main: bool) -> bool:
+        """Raise if the database has flags that Needletail lacks."""
+        flags = [flag for flag, is_set in db.flags(self.txn).items() if is_set]
+        supported = ("dupsort", "dupfixed") if "dupsort" in flags and not is_main else ()
+        if others := [flag for flag in flags if flag not in supported]:
+            where = " in the main database, which the name 'default' also means" if is_main and "dupsort" in others else ""
+            raise IncompatibleError(f"{title} uses {' and '.join(others)}, which Needletail does not support{where}")
+        return bool(flags)
+
+
+def stored_pairs(entries: Iterable[Entry]) -> Iterator[Entry]:
+    """The encoding of python/extension/pairs.c. A put would reject the empty and long values that some LMDB releases store."""
+    return ((bytes(key).replace(b"\0", b"\0\xff") + b"\0\0" + value, b"") for key, value in entries)
 
 
 def import_lmdb() -> Any:
@@ -83,15 +94,17 @@ def check_name(name: bytes, title: str, main_entries: int) -> None:
 
 def copy_databases(source: Source, txn: Transaction[Any]) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
-    source.check_flags(main, title)
+    source.has_duplicates(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
         total = main_entries = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
     for name, db in source.named.items():
         title = f"the database '{name.decode(errors='backslashreplace')}'"
-        source.check_flags(db, title)
+        tree, entries = name, source.txn.cursor(db)
+        if source.has_duplicates(db, title, is_main=name == MAIN_TREE):
+            tree, entries = name + DUPSORT_MARK, stored_pairs(entries)
         check_name(name, title, main_entries)
         with Progress(title, source.txn.stat(db)["entries"]) as progress:
-            total += append_all(txn, None if name == MAIN_TREE else name, source.txn.cursor(db), progress.show)
+            total += append_all(txn, None if tree == MAIN_TREE else tree, entries, progress.show)
     return total
 
 
@@ -113,18 +126,21 @@ def directory_made(path: str) -> Iterator[None]:
             raise
 
 
-def convert(old: str, new: str) -> tuple[str, int]:
-    """Return the new file and its number of entries."""
+def convert(old: str, new: str, name: str) -> tuple[str, int]:
+    """Return the new file and its number of entries. name is that of the file if new is a directory."""
     old_file = os.path.join(old, LMDB_FILE) if os.path.isdir(old) else old
     # Reports a missing or unreadable file as such.
     os.close(os.open(old_file, os.O_RDONLY | os.O_NONBLOCK))
     if not is_lmdb_file(old_file):
         raise InvalidError(f"{old_file} is not an LMDB database")
-    file = data_file(new, os.path.isdir(old) or os.path.isdir(new) or new.endswith(os.sep))
+    subdir = os.path.isdir(old) or os.path.isdir(new) or new.endswith(os.sep)
+    file = os.path.join(new, name) if subdir else new
+    # The new file takes precedence over LMDB's, so it must have the same data.
+    is_in_place = os.path.exists(beside := os.path.join(new, LMDB_FILE)) and os.path.samefile(beside, old_file)
     with (
         open_source(old_file) as source,
         directory_made(os.path.dirname(file)),
-        new_database(file, copy_mode(old_file)) as target,
+        new_database(new, name if subdir else None, copy_mode(old_file), is_in_place) as target,
         target.begin(write=True) as txn,
     ):
         return file, copy_databases(source, txn)

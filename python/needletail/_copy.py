@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._environment import Environment
+from ._environment import MAIN_TREE, Environment
 from ._errors import CorruptedError
 from ._staging import new_database
 from ._system_errors import system_error
@@ -21,10 +21,12 @@ Entry = tuple[bytes | memoryview, bytes | memoryview]
 
 
 def append_all(
-    txn: Transaction[Any], name: bytes | None, entries: Iterable[Entry], progress: Callable[[int], None] | None = None
+    txn: Transaction[Any], tree: bytes | None, entries: Iterable[Entry], progress: Callable[[int], None] | None = None
 ) -> int:
-    """Fill a new named database, or the main database, with sorted entries. Return their number."""
-    cursor, rest, total = txn.cursor(txn.env.open_db(name, txn)), iter(entries), 0
+    """Fill a new tree, or the main database, with sorted entries in their stored form. Return their number."""
+    if tree is not None:
+        txn._create_tree(tree)
+    cursor, rest, total = txn.cursor(_Database(txn.env, tree)), iter(entries), 0
     while True:
         consumed, added = cursor.putmulti(itertools.islice(rest, BATCH_ENTRIES), append=True)
         if added < consumed:
@@ -40,8 +42,9 @@ def copy_entries(snapshot: Transaction[Any], target: Environment) -> None:
     # The copy has new checksums, so it would hide an invalid leaf for good.
     snapshot._check_entries()
     with target.begin(write=True) as txn:
-        for name in [None, *snapshot.env.dbs(snapshot)]:
-            append_all(txn, name, snapshot.cursor(_Database(snapshot.env, name)))
+        # dbs() would hide the mark of a tree with duplicates.
+        for tree in [None, *(name for name in snapshot._tree_names() if name != MAIN_TREE)]:
+            append_all(txn, tree, snapshot.cursor(_Database(snapshot.env, tree)))
 
 
 @contextlib.contextmanager
@@ -52,8 +55,9 @@ def translating_errors(target: str) -> Iterator[None]:
         raise system_error(error.errno or 0, f"cannot copy to {target}: {error.strerror}") from error
 
 
-def copy_to_file(snapshot: Transaction[Any], file: str, mode: int) -> None:
-    with translating_errors(file), new_database(file, mode) as target:
+def copy_to_path(snapshot: Transaction[Any], path: str, name: str | None, mode: int) -> None:
+    """name is that of the file if path is a directory."""
+    with translating_errors(os.path.join(path, name) if name else path), new_database(path, name, mode) as target:
         copy_entries(snapshot, target)
 
 

@@ -3,50 +3,51 @@
 import contextlib
 import operator
 import os
+import sys
 import warnings
 from collections.abc import Iterator
 from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
-from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
+from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError, _MainFlagsError
+from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
 from ._system_errors import directory_error
 from ._workers import close_when_worker_ends
 
-DATA_FILE = "data.ntdb"
-LMDB_FILE = "data.mdb"
 SHARED_SUFFIX = "-shm"
 # The engine's name for the main database.
 MAIN_TREE = b"default"
-# LMDB's magic number follows a page header of 12, 16 or 24 bytes, depending on the version and the word size.
-LMDB_MAGIC, LMDB_MAGIC_OFFSETS = (0xBEEFC0DE).to_bytes(4, "little"), (12, 16, 24)
+# Ends the name of a tree with sorted duplicates: docs/internals/format-keys.md.
+DUPSORT_MARK = b"\0"
+# The bits of Transaction._tree_kinds().
+PLAIN, MARKED = 1, 2
 
 
-def data_file(path: str, subdir: bool) -> str:
-    return os.path.join(path, DATA_FILE) if subdir else path
+def absolute(path: str) -> str:
+    # os.path.abspath would resolve ".." wrongly after a symbolic link.
+    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
 
 
-def check_size(name: str, size: int | None) -> None:
+def check_size(name: str, size: int | None, maximum: int | None = None) -> None:
     if size is not None and operator.index(size) < 0:
         raise OverflowError(f"{name} must not be negative")
+    if size is not None and maximum is not None and size > maximum:
+        raise OverflowError(f"{name} must not exceed {maximum}")
 
 
-def is_lmdb_file(path: str) -> bool:
-    with contextlib.suppress(OSError):
-        if os.path.isfile(path):
-            with open(path, "rb") as file:
-                header = file.read(32)
-            return any(header.startswith(LMDB_MAGIC, offset) for offset in LMDB_MAGIC_OFFSETS)
-    return False
+def reject_lmdb(path: str, new_name: str) -> None:
+    if is_lmdb_file(file := existing_file(path) or path):
+        import shlex
+
+        is_directory = file == os.path.join(path, LMDB_FILE)
+        flag = " --data-mdb" if is_directory and new_name == LMDB_FILE else ""
+        raise InvalidError(f"{path} contains an LMDB database; convert it with `python -m needletail convert "
+                           f"{shlex.quote(path if is_directory else file)} NEW{flag}`, or with mdb_dump and "
+                           "`needletail db import`") from None
 
 
 def check_path(path: str, subdir: bool) -> None:
     """Explain the common mistakes. The library reports all other failures."""
-    is_lmdb_directory = os.path.exists(os.path.join(path, LMDB_FILE)) and not os.path.exists(os.path.join(path, DATA_FILE))
-    if is_lmdb_directory or is_lmdb_file(path):
-        import shlex
-
-        raise InvalidError(f"{path} contains an LMDB database; convert it with `python -m needletail convert "
-                           f"{shlex.quote(path)} NEW`, or with mdb_dump and `needletail db import`")
     if subdir and os.path.isfile(path):
         raise InvalidParameterError(f"{path} is a file, not a directory; open it with subdir=False")
     if not subdir and os.path.isdir(path):
@@ -72,6 +73,23 @@ def set_permissions(file: str, mode: int) -> None:
                     os.chmod(path, mode & 0o666 & ~int(line.split()[1], 8))
 
 
+def open_named(txn: Transaction[Any], name: bytes, dupsort: bool, dupfixed: bool, create: bool) -> _Database | None:
+    """Return None if the database does not exist afterwards."""
+    kinds = txn._tree_kinds(name)
+    if kinds == PLAIN | MARKED:
+        raise IncompatibleError(f"the file has a database {name!r} with dupsort and one without, which a release before 0.6.0 or a "
+                                "program in another language has created; drop the latter with that program")
+    if dupsort and kinds == PLAIN:
+        raise IncompatibleError(f"the database {name!r} exists without dupsort")
+    if dupsort := dupsort or kinds == MARKED:
+        name += DUPSORT_MARK
+    elif dupfixed:
+        raise IncompatibleError("dupfixed needs dupsort=True")
+    if create and not kinds:
+        txn._create_tree(name)
+    return _Database(txn.env, name, dupsort, dupfixed) if kinds or create else None
+
+
 def check_copy_arguments(compact: bool, txn: object) -> None:
     if txn is not None and not compact:
         raise TypeError("txn needs compact=True, as in py-lmdb")
@@ -86,7 +104,7 @@ def copy_mode(original: str) -> int:
 
 
 class Environment(BaseEnvironment):
-    """A database file: path/data.ntdb, or path itself with subdir=False.
+    """A database file: path/data.ntdb, or path itself with subdir=False. A directory may have a Needletail data.mdb instead.
 
     Any number of environments and processes may read the file and take turns at writing it. readonly=True with
     lock=False excludes all writers.
@@ -100,7 +118,9 @@ class Environment(BaseEnvironment):
     After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
     """
 
-    __slots__ = ("__weakref__", "_absolute_path", "_flags", "_path")
+    __slots__ = ("__weakref__", "_absolute_path", "_file", "_flags", "_path")
+    # For a directory without a database.
+    _new_name = DATA_FILE
 
     def __init__(
         self, path: str | bytes | os.PathLike[str] | os.PathLike[bytes], map_size: int | None = None,
@@ -109,40 +129,55 @@ class Environment(BaseEnvironment):
         max_readers: int = 126, max_dbs: int = 0, max_spare_txns: int = 0, lock: bool = True,
         *, txn_memory: int | None = None,
     ) -> None:
-        check_size("txn_memory", txn_memory)
+        check_size("txn_memory", txn_memory, maximum=sys.maxsize)
         check_size("map_size", map_size)
         flags = {"subdir": subdir, "readonly": readonly, "metasync": metasync, "sync": sync, "map_async": map_async,
                  "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock}
         path = os.fsdecode(path)
         if not path:
             raise InvalidParameterError("the path must not be empty")
-        self._set_options(path, {name: bool(value) for name, value in flags.items()}, txn_memory or 0)
-        check_path(path, subdir)
-        if subdir and create and not readonly:
-            create_directory(path, mode)
-        is_new = not os.path.exists(data_file(path, subdir))
-        self._describe()  # opens the file
-        if is_new:
-            set_permissions(data_file(path, subdir), mode)
+        try:
+            check_path(path, subdir)
+            if subdir and create and not readonly:
+                create_directory(path, mode)
+            self._open(path, {name: bool(value) for name, value in flags.items()}, mode, txn_memory or 0)
+        except Error:
+            # The library leaves a foreign file unchanged. Reading the header first would delay a cold open.
+            reject_lmdb(path, self._new_name)
+            raise
         if not readonly:
             close_when_worker_ends(self)
+        if subdir and self._new_name == LMDB_FILE != os.path.basename(self._file):
+            warnings.warn(f"the database is {self._file}, so a backup that looks for {LMDB_FILE} misses it; while no program has it "
+                          f"open, move any {LMDB_FILE} away and give it that name", stacklevel=3)
 
-    def __getstate__(self) -> tuple[str, dict[str, bool]]:
+    def _open(self, path: str, flags: dict[str, bool], mode: int, txn_memory: int) -> None:
+        with choosing_file(path, self._new_name if flags["subdir"] else None) as file:
+            self._set_options(path, file, flags, txn_memory)
+            is_new = not os.path.exists(file)
+            self._describe()  # opens the file
+            if is_new:
+                set_permissions(file, mode)
+
+    def __getstate__(self) -> tuple[str, dict[str, bool], str]:
         self._check_open()
         # The copy of a writer with lock=False must not exclude that writer.
         lock = self._flags["lock"] or not self._flags["readonly"]
-        return self._absolute_path, self._flags | {"readonly": True, "lock": lock}
+        return self._absolute_path, self._flags | {"readonly": True, "lock": lock}, os.path.basename(self._file)
 
-    def __setstate__(self, state: tuple[str, dict[str, bool]]) -> None:
-        # The file is not opened here: multiprocessing.Pool hangs if unpickling a task fails.
-        self._set_options(*state)
+    def __setstate__(self, state: tuple[Any, ...]) -> None:
+        # Earlier releases have not pickled the name.
+        path, flags, name = state[0], state[1], state[2] if len(state) > 2 else DATA_FILE
+        file = os.path.join(path, name)
+        # Nothing is opened or raised here: multiprocessing.Pool hangs if unpickling a task fails.
+        with contextlib.suppress(Error, OSError), choosing_file(path, name if flags["subdir"] else None) as chosen:
+            file = chosen
+        self._set_options(path, file, flags)
 
-    def _set_options(self, path: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
-        # os.path.abspath would resolve ".." wrongly after a symbolic link.
-        absolute = path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+    def _set_options(self, path: str, file: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         immutable = flags["readonly"] and not flags["lock"]
-        self._configure(data_file(absolute, flags["subdir"]), flags["readonly"], immutable, flags["sync"], txn_memory)
-        self._path, self._absolute_path, self._flags = path, absolute, flags
+        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], txn_memory)
+        self._path, self._absolute_path, self._file, self._flags = path, absolute(path), absolute(file), flags
 
     def __enter__(self) -> Self:
         return self
@@ -163,10 +198,15 @@ class Environment(BaseEnvironment):
         dupsort: bool = False, create: bool = True, integerkey: bool = False, integerdup: bool = False,
         dupfixed: bool = False,
     ) -> _Database:
-        """Return the database named key, or the main database. Without txn, creating one commits a transaction."""
+        """Return the database named key, or the main database. Without txn, creating one commits a transaction.
+
+        With dupsort, a key has a sorted set of values. The file records that, so later calls may omit it.
+        """
         self._check_open()
-        if reverse_key or dupsort or integerkey or integerdup or dupfixed:
-            raise IncompatibleError("reverse_key, dupsort, integerkey, integerdup and dupfixed are not supported")
+        if key is None and (reverse_key or dupsort or integerkey or integerdup or dupfixed):
+            raise _MainFlagsError("the main database takes no flags; use a named one")
+        if reverse_key or integerkey or integerdup:
+            raise IncompatibleError("reverse_key, integerkey and integerdup are not supported")
         if key is None:
             return _Database(self, None)
         if isinstance(key, str):
@@ -177,25 +217,23 @@ class Environment(BaseEnvironment):
         if name == MAIN_TREE:
             warnings.warn("the name 'default' means the main database, unlike in LMDB; use open_db() or another name",
                           stacklevel=2)
-        if not self._find_tree(name, txn, create):
-            raise NotFoundError(f"the database {name!r} does not exist")
-        return _Database(self, name)
-
-    def _find_tree(self, name: bytes, txn: Transaction[Any] | None, create: bool) -> bool:
         if txn is not None:
             self._check_owner(txn)
-            return txn._open_tree(name, create)
-        with self.begin() as reader:
-            exists = reader._open_tree(name, False)
-        if exists or not create:
-            return exists
-        with self.begin(write=True) as writer:
-            return writer._open_tree(name, True)
+            db = open_named(txn, name, dupsort, dupfixed, create)
+        else:
+            with self.begin() as reader:
+                db = open_named(reader, name, dupsort, dupfixed, False)
+            if db is None and create:
+                with self.begin(write=True) as writer:
+                    db = open_named(writer, name, dupsort, dupfixed, True)
+        if db is None:
+            raise NotFoundError(f"the database {name!r} does not exist")
+        return db
 
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
         """Return the names of the named databases."""
         with self._snapshot(txn) as reader:
-            return [name for name in reader._tree_names() if name != MAIN_TREE]
+            return list(dict.fromkeys(name.removesuffix(DUPSORT_MARK) for name in reader._tree_names() if name != MAIN_TREE))
 
     @contextlib.contextmanager
     def _snapshot(self, txn: Transaction[Any] | None) -> Iterator[Transaction[Any]]:
@@ -211,14 +249,13 @@ class Environment(BaseEnvironment):
 
         path is an existing directory without a database, or a new file if the environment has subdir=False.
         """
-        from ._copy import copy_to_file
+        from ._copy import copy_to_path
 
         check_copy_arguments(compact, txn)
         if not (path := os.fsdecode(path)):
             raise InvalidParameterError("the path must not be empty")
         with self._snapshot(txn) as snapshot:
-            subdir = self._flags["subdir"]
-            copy_to_file(snapshot, data_file(path, subdir), copy_mode(data_file(self._absolute_path, subdir)))
+            copy_to_path(snapshot, path, self._new_name if self._flags["subdir"] else None, copy_mode(self._file))
 
     def copyfd(self, fd: int, compact: bool = False, txn: Transaction[Any] | None = None) -> None:
         """Write the same copy to a file descriptor, which may be a pipe. Needs room for it in the temporary directory."""

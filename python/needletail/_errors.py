@@ -18,7 +18,7 @@ class DiskError(Error):
 
 
 class IncompatibleError(Error):
-    """The call needs a feature of LMDB that Needletail lacks."""
+    """The call needs a feature of LMDB that Needletail lacks, or does not suit the database's dupsort flag."""
 
 
 class InvalidError(Error):
@@ -67,6 +67,10 @@ class StaleError(Error):
 
 class _MissingDatabaseError(BadDbiError, InvalidParameterError):
     """Programs for py-lmdb catch the first base class, and those for release 0.3.0 the second."""
+
+
+class _MainFlagsError(IncompatibleError, ValueError):
+    """py-lmdb raises the second base class for flags of the main database, and earlier releases of Needletail the first."""
 
 
 # Needletail never raises the following exceptions. They exist because programs for py-lmdb catch them.

@@ -7,21 +7,35 @@ import tempfile
 from collections.abc import Iterator
 
 from ._environment import Environment
+from ._files import choosing_file, is_lmdb_file
 
 
 @contextlib.contextmanager
-def new_database(file: str, mode: int) -> Iterator[Environment]:
-    """Yield an empty environment, which becomes `file` unless the block raises. An existing file is never replaced."""
-    check_absent(file)
-    directory = os.path.dirname(file) or os.curdir
+def new_database(path: str, name: str | None, mode: int, beside_lmdb: bool = False) -> Iterator[Environment]:
+    """Yield an empty environment, which becomes path/name, or path without a name, unless the block raises.
+
+    An existing file is never replaced. The directory must have no database, except for LMDB's if beside_lmdb is set.
+    """
+    with claiming(path, name, beside_lmdb) as file:
+        directory = os.path.dirname(file) or os.curdir
     # A directory of its own also collects the -shm file.
     with tempfile.TemporaryDirectory(prefix="needletail-partial-", dir=directory) as staging:
         temporary = os.path.join(staging, "data")
         with Environment(temporary, subdir=False, mode=mode) as env:
             yield env
         sync(temporary)
-        move(temporary, file)
+        with claiming(path, name, beside_lmdb):
+            move(temporary, file)
     sync(directory)
+
+
+@contextlib.contextmanager
+def claiming(path: str, name: str | None, beside_lmdb: bool) -> Iterator[str]:
+    with choosing_file(path, name) as file:
+        if name and beside_lmdb and is_lmdb_file(file):
+            file = os.path.join(path, name)
+        check_absent(file)
+        yield file
 
 
 def check_absent(file: str) -> None:

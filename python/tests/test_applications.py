@@ -35,16 +35,17 @@ def archives():
     return WORK
 
 
-def run_suite(archive, tests, directory, module_path):
+def run_suite(archive, tests, directory, is_ours):
     """Returns the names of the tests that passed, and the output."""
     directory.mkdir()
     subprocess.run(["tar", "--extract", "--strip-components=1", "--file", archive, "--directory", directory], check=True)
     for name in CORRECTIONS.keys() & tests:
         (directory / name).write_text((directory / name).read_text().replace(*CORRECTIONS[name]))
+    module_path, run = ([Path(needletail.__file__).parents[1]], ["-m", "needletail", "run"]) if is_ours else ([], [])
     variables = {"PATH": f"{PYTHON.parent}{os.pathsep}{os.defpath}", "PYTHONPATH": os.pathsep.join(map(str, [directory, *module_path])),
                  "TMPDIR": str(directory)}
     # The name also selects a test's parameters, which leaves out those that need a database server.
-    command = [PYTHON, "-m", "pytest", "-q", "--tb=short", "--timeout=300", "--junit-xml=results.xml", "-k", "lmdb", *tests]
+    command = [PYTHON, *run, "-m", "pytest", "-q", "--tb=short", "--timeout=300", "--junit-xml=results.xml", "-k", "lmdb", *tests]
     done = subprocess.run(command, cwd=directory, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     cases = ElementTree.parse(directory / "results.xml").iter("testcase")
     return {f"{case.get('classname')}.{case.get('name')}" for case in cases if len(case) == 0}, done.stdout
@@ -56,9 +57,9 @@ def run_suite(archive, tests, directory, module_path):
 ], ids=["zarr", "ase"])
 def test_application(archives, tmp_path, capsys, archive, tests):
     source = archives / f"{archive}.tar.gz"
-    expected, output = run_suite(source, tests, tmp_path / "theirs", [])
+    expected, output = run_suite(source, tests, tmp_path / "theirs", is_ours=False)
     assert expected, output
-    passed, output = run_suite(source, tests, tmp_path / "ours", [HERE / "py_lmdb", Path(needletail.__file__).parents[1]])
+    passed, output = run_suite(source, tests, tmp_path / "ours", is_ours=True)
     assert not expected - passed, output
     with capsys.disabled():
         print(f"\n{archive}: {len(expected)} tests pass with py-lmdb, and {len(passed)} with Needletail")

@@ -56,7 +56,8 @@ def test_conversion_in_place_changes_no_file_of_lmdb(tmp_path):
 
 
 @pytest.mark.parametrize(("databases", "flags", "message"), [
-    ({b"a": {b"k": b"v"}}, ["dupsort"], "'a' uses dupsort"),
+    ({b"a": {b"k": b"1234"}}, ["dupsort", "integerdup"], "'a' uses integerdup,"),
+    ({b"default": {b"k": b"v"}}, ["dupsort"], "'default' uses dupsort"),
     ({b"a": {b"1234": b"v"}}, ["integerkey"], "'a' uses integerkey"),
     ({b"a": {}}, ["reverse_key"], "'a' uses reverse_key"),
     ({b"\xff": {}}, [], "is not UTF-8"),
@@ -65,6 +66,27 @@ def test_conversion_in_place_changes_no_file_of_lmdb(tmp_path):
 def test_an_unsupported_database_leaves_nothing(tmp_path, databases, flags, message):
     done = convert(create(tmp_path / "old", databases, flags), tmp_path / "new/db")
     assert (done.returncode, message in done.stderr, os.listdir(tmp_path)) == (1, True, ["old"]), done.stderr
+
+
+@pytest.mark.parametrize(("version", "flags"), [(0, {}), (0, {"dupfixed": True}), (1, {})])
+def test_duplicates_are_converted(tmp_path, version, flags):
+    # LMDB 1.0 accepts keys that a put of Needletail rejects.
+    keys = [b"\0", b"a", b"a\0", b"k" * (1000 if version else 511)]
+    pairs = [(key, number.to_bytes(2, "big")) for key in keys for number in range(1000)]
+    with lmdb.open(str(tmp_path / "old"), max_dbs=1, lib_version=version) as env, env.begin(write=True) as txn:
+        txn.cursor(env.open_db(b"tags", txn, dupsort=True, **flags)).putmulti(pairs)
+    assert "4000 entries converted" in convert(tmp_path / "old", tmp_path / "new").stdout
+    with needletail.open(tmp_path / "new") as env, env.begin(db=env.open_db(b"tags")) as txn:
+        assert (list(txn.cursor()), [txn.get(key) for key in keys]) == (pairs, [b"\0\0"] * 4)
+
+
+def test_no_database_in_the_new_directory_is_hidden(tmp_path):
+    old, other = create(tmp_path / "old", {None: {b"k": b"v"}}), create(tmp_path / "other", {None: {}})
+    assert convert(old, tmp_path / "new", "--data-mdb").returncode == 0
+    assert (os.listdir(tmp_path / "new"), contents(tmp_path / "new")) == (["data.mdb"], {None: {b"k": b"v"}})
+    for arguments in ([tmp_path / "new"], [other], [old, "--data-mdb"]):
+        assert "File exists" in convert(old, *arguments).stderr
+    assert not list(tmp_path.glob("*/data.ntdb"))
 
 
 def test_other_input_is_explained(tmp_path):

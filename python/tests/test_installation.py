@@ -1,4 +1,4 @@
-"""Installs the package as users do, in a new virtual environment outside the checkout, and runs the manual's example."""
+"""Installs the package as users do, in a new virtual environment outside the checkout, and runs the manual's examples."""
 
 import os
 import re
@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
+EXAMPLE_OUTPUT = ["b'red'\nb'apple' b'red'\nb'apricot' b'orange'\n", "visit 1\n", "2 [b'apple', b'cherry']\n[b'red', b'yellow']\n",
+                  "fork 800000\nspawn 800000\n"]
 
 
 class VirtualEnvironment:
@@ -27,9 +29,10 @@ class VirtualEnvironment:
         return subprocess.check_output([self.python, *arguments], cwd=self.directory, env=self.variables, text=True)
 
     def check_example(self):
-        [example] = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs/develop/python.md").read_text(encoding="utf-8"), re.M | re.S)
-        (self.directory / "example.py").write_text(example)
-        assert self.run("example.py") == "fork 800000\nspawn 800000\n"
+        examples = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs/develop/python.md").read_text(encoding="utf-8"), re.M | re.S)
+        for example, expected in zip(examples, EXAMPLE_OUTPUT, strict=True):
+            (self.directory / "example.py").write_text(example)
+            assert self.run(*["-m", "needletail", "run"] * ("import lmdb" in example), "example.py") == expected
 
 
 @pytest.fixture

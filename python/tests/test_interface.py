@@ -129,7 +129,7 @@ def test_existence_tests_read_little_from_a_cold_cache(tmp_path, count, small_re
     (needletail.BadValsizeError, lambda txn: txn.env.open_db(b"a\0b", txn=txn)),
     (needletail.InvalidParameterError, lambda txn: txn.env.open_db(b"\xff", txn=txn)),
     (needletail.IncompatibleError, lambda txn: txn.env.begin(parent=txn, write=True)),
-    (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, dupsort=True)),
+    (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, integerkey=True)),
     (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, integerkey=True)),
     (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, reverse_key=True)),
     (needletail.LockError, lambda txn: txn.env.begin(write=True)),
@@ -256,7 +256,7 @@ def apply(txn, cursor, operation, key, value, steps):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_random_calls_match_py_lmdb(tmp_path, seed):
-    operations = """put put put replace get pop delete set_key set_range next next prev first last
+    operations = """put put put replace get pop delete set_key set_range next next prev first last next_nodup prev_nodup prev_dup
         cursor.put cursor.replace cursor.get cursor.pop cursor.delete""".split()
     choices = random.Random(seed)
     with needletail.open(tmp_path / "ours") as ours, lmdb.open(str(tmp_path / "theirs")) as theirs:

@@ -67,13 +67,16 @@ def test_close_inside_a_with_block_reports_the_lost_writes(env):
 
 @endings
 @pytest.mark.parametrize("write", [False, True])
-def test_every_method_raises_after_the_end(env, end, write):
-    named, txn = env.open_db(b"named"), env.begin(write=write)
+@pytest.mark.parametrize("dupsort", [False, True])
+def test_every_method_raises_after_the_end(env, end, write, dupsort):
+    named = env.open_db(b"tags", dupsort=dupsort)
+    txn = env.begin(write=write, db=named if dupsort else None)
     cursor = txn.cursor()
     iterator = iter(cursor)
     end(txn)
-    arguments = dict.fromkeys(["get", "contains", "pop", "set_key", "set_range", "delete"], (b"0001",)) | {
-        "put": (b"a", b""), "replace": (b"a", b""), "get_many": ([],), "getmulti": ([],), "putmulti": ([],), "drop": (named,)}
+    arguments = dict.fromkeys(["get", "contains", "pop", "set_key", "set_range", "delete"], (b"0001",)) | dict.fromkeys(
+        ["put", "replace", "set_key_dup", "set_range_dup"], (b"a", b"1")) | {
+        "get_many": ([],), "getmulti": ([],), "putmulti": ([],), "drop": (named,)}
     for owner in (txn, cursor):
         for name in {name for name in dir(owner) if name[0] != "_"} - {"abort", "close", "env", "txn"}:
             with pytest.raises(needletail.Error, match="ended|aborted"):

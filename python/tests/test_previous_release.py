@@ -222,3 +222,18 @@ def test_kills_under_load_lose_no_durable_commit_and_tear_no_read(database, tmp_
         with database.open(release) as writer:
             assert writer(f"commit(env, {database.seed()})") > max(ids)
             assert set(acknowledged(durable)) <= set(writer("latest(env)"))
+
+
+def test_the_previous_release_neither_misreads_nor_loses_duplicates(tmp_path):
+    """docs/upgrading.md states each of these results."""
+    (tmp_path / "copy").mkdir()
+    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process(PREVIOUS, "ledger", tmp_path / "db") as old:
+        new('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"1"), txn.put(b"k", b"2"), txn.commit()]')
+        for call in ('env.open_db(b"tags", create=False)', f"env.copy({str(tmp_path / 'copy')!r})"):
+            with pytest.raises(RuntimeError, match="does not exist"):
+                old(call)
+        assert (old('list(env.begin(plain := env.open_db(b"tags")).cursor())'), os.listdir(tmp_path / "copy")) == ([], [])
+        with pytest.raises(RuntimeError, match="with dupsort and one without"):
+            new('env.open_db(b"tags")')
+        old("[(txn := env.begin(write=True)).drop(plain), txn.commit()]")
+        assert new('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "2"]

@@ -1,4 +1,4 @@
-"""Runs py-lmdb's own tests against needletail. py_lmdb/exclusions.toml lists those that do not apply."""
+"""Runs py-lmdb's own tests under `python -m needletail run`. py_lmdb/exclusions.toml lists those that do not apply."""
 
 import os
 import re
@@ -34,8 +34,8 @@ def run_suite(archive, directory, *options, omit=None):
                 (directory / found[1]).write_bytes(source.extractfile(member).read())
     (directory / "pytest.ini").touch()
     variables = os.environ | {"PYTHONPATH": os.pathsep.join([str(SUPPORT), os.environ.get("PYTHONPATH", "")]), "TMPDIR": str(directory)}
-    return subprocess.run([sys.executable, "-m", "pytest", "-p", "exclude", "-q", "-rfEs", "--tb=short", "--timeout=300", *options],
-                          cwd=directory, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    return subprocess.run([sys.executable, "-m", "needletail", "run", "-m", "pytest", "-p", "exclude", "-q", "-rfEs", "--tb=short", "--timeout=300",
+                           *options], cwd=directory, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
 def test_suite(archive, tmp_path, capsys):

@@ -1,0 +1,156 @@
+/* Moves of a cursor in a database with sorted duplicates.
+ *
+ * LMDB's cursor is on a key, and on one of that key's values. Here the handle is on an entry of the tree, and
+ * cursor->key is the key. They differ after a search has missed, and after the last value of the key was deleted. */
+#include "engine.h"
+
+/* Up to this many steps are cheaper than a search. After a key with more values, this many moves do not try steps. */
+enum { STEPS_MAX = 8, SEARCHES_AFTER_STEPS = 31 };
+
+static bool move(Cursor *cursor, int operation, nt_bytes target) {
+  Entry entry = {.key = target};
+  return cursor_move_handle(cursor, operation, PART_KEY, &entry);
+}
+
+static bool has_key(const Cursor *cursor) { return cursor->key.size > 0; }
+static bool is_on_key(const Cursor *cursor) {
+  return cursor->on_entry && has_key(cursor) && starts_with(cursor->last_key, pair_key(&cursor->key));
+}
+static bool is_in_gap(const Cursor *cursor) { return cursor->deleted_key && cursor->is_ahead; }
+static bool has_lost_key(const Cursor *cursor) { return is_in_gap(cursor) && cursor->is_key_deleted; }
+static bool is_after_values(const Cursor *cursor) {
+  return is_in_gap(cursor) && !cursor->is_key_deleted && !is_on_key(cursor);
+}
+
+static bool miss(Cursor *cursor) {
+  cursor->positioned = cursor->by_put = false;
+  return true;
+}
+
+static bool take_key(Cursor *cursor) {
+  if (!cursor->positioned || is_on_key(cursor)) return true;
+  Py_CLEAR(cursor->key_object);
+  return pair_take_key(&cursor->key, cursor->last_key);
+}
+
+static bool seek_past_key(Cursor *cursor) {
+  PAIR past = {0};
+  return pair_pass_key(&past, pair_key(&cursor->key)) && move(cursor, NT_SEEK, pair_bytes(&past));
+}
+
+/* A step that fails leaves the cursor on its value. */
+static bool step_in_key(Cursor *cursor, int step) {
+  if (has_lost_key(cursor) || (step == NT_NEXT && is_after_values(cursor))) return miss(cursor);
+  if (!move(cursor, step, NO_BYTES)) return false;
+  if (!cursor->positioned || is_on_key(cursor) || !has_key(cursor)) return true;
+  return move(cursor, step == NT_NEXT ? NT_PREV : NT_NEXT, NO_BYTES) && miss(cursor);
+}
+
+static bool require_key(Cursor *cursor) {
+  return has_key(cursor) || raise_error("InvalidParameterError", "the cursor has no key; position it first");
+}
+
+static bool move_to_end_of_key(Cursor *cursor, bool is_last) {
+  if (!require_key(cursor)) return false;
+  if (has_lost_key(cursor)) {
+    if (!move(cursor, NT_CURRENT, NO_BYTES) || !take_key(cursor)) return false;
+    if (!cursor->positioned) return true;
+  }
+  if (is_last ? !seek_past_key(cursor) || !move(cursor, NT_PREV, NO_BYTES)
+              : !move(cursor, NT_SEEK, pair_key(&cursor->key)))
+    return false;
+  return is_on_key(cursor) || miss(cursor);
+}
+
+/* Returns false, without an exception, unless it has reached another key. A search must follow, and repeats any error. */
+static bool step_off_key(Cursor *cursor, int step) {
+  if (cursor->searches_due > 0) {
+    cursor->searches_due--;
+    return false;
+  }
+  if (cursor->deleted_key || cursor->txn->env->exceeds_memory || !is_on_key(cursor)) return false;
+  nt_bytes key = pair_key(&cursor->key);
+  for (int steps = 0; nt_cursor_get(cursor->handle, step, &cursor->last_key, NULL) == NT_OK;) {
+    if (!starts_with(cursor->last_key, key)) {
+      cursor->by_put = false;
+      return cursor->positioned = true;
+    }
+    if (++steps < STEPS_MAX) continue;
+    cursor->searches_due = SEARCHES_AFTER_STEPS;
+    break;
+  }
+  return cursor->positioned = cursor->on_entry = false;
+}
+
+static bool move_to_next_key(Cursor *cursor) {
+  if (step_off_key(cursor, NT_NEXT)) return true;
+  /* As in a plain database, a loop that renames each key does not meet the new one. */
+  if (has_lost_key(cursor)) return move_to_end_of_key(cursor, false);
+  return has_key(cursor) ? seek_past_key(cursor) : move(cursor, NT_NEXT, NO_BYTES);
+}
+
+static bool move_to_previous_key(Cursor *cursor) {
+  if (step_off_key(cursor, NT_PREV)) return true;
+  return (!has_key(cursor) || move(cursor, NT_SEEK, pair_key(&cursor->key))) && move(cursor, NT_PREV, NO_BYTES);
+}
+
+static bool perform(Cursor *cursor, int operation, const Entry *entry) {
+  switch (operation) {
+  case NEXT_DUP: return step_in_key(cursor, NT_NEXT);
+  case PREV_DUP: return step_in_key(cursor, NT_PREV);
+  case NEXT_NODUP: return move_to_next_key(cursor);
+  case PREV_NODUP: return move_to_previous_key(cursor);
+  case FIRST_DUP:
+  case LAST_DUP: return move_to_end_of_key(cursor, operation == LAST_DUP);
+  case NT_SEEK: return move(cursor, NT_SEEK, entry->key);
+  /* Otherwise `while cursor.delete()` would continue with the values of the next key. */
+  case NT_CURRENT: return is_after_values(cursor) ? miss(cursor) : move(cursor, NT_CURRENT, NO_BYTES);
+  default: return move(cursor, operation, NO_BYTES);
+  }
+}
+
+HOT APART bool duplicates_move(Cursor *cursor, int operation, Entry *entry) {
+  if (!perform(cursor, operation, entry) || !take_key(cursor)) return false;
+  if (cursor->positioned) entry->value = drop_first(cursor->last_key, cursor->key.size);
+  return true;
+}
+
+bool duplicates_seek(Cursor *cursor, nt_bytes key, nt_bytes value, Match match) {
+  PAIR target = {0};
+  if (!pair_join(&target, key, value) || !move(cursor, NT_SEEK, pair_bytes(&target))) return false;
+  if (cursor->positioned && match != MATCH_NOTHING) {
+    cursor->positioned = match == MATCH_KEY ? starts_with(cursor->last_key, pair_key(&target))
+                                            : are_equal(cursor->last_key, pair_bytes(&target));
+  }
+  /* After a miss, the cursor keeps the key that it has sought, so that no move in a key shows the values of another. */
+  Py_CLEAR(cursor->key_object);
+  return pair_take_key(&cursor->key, cursor->positioned ? cursor->last_key : pair_key(&target));
+}
+
+PyObject *duplicates_key(Cursor *cursor) {
+  if (!cursor->key_object) cursor->key_object = pair_decode_key(&cursor->key);
+  return Py_XNewRef(cursor->key_object);
+}
+
+PyObject *duplicates_count(Cursor *cursor) {
+  nt_tree *tree;
+  PAIR first = {0};
+  PAIR past = {0};
+  if (!cursor_enter_tree(cursor, &tree) || !require_key(cursor)) return NULL;
+  nt_bytes stored = has_lost_key(cursor) && cursor->on_entry ? cursor->last_key : pair_key(&cursor->key);
+  if (!pair_take_key(&first, stored) || !pair_pass_key(&past, stored)) return NULL;
+  uint64_t from, to;
+  PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
+  int code = nt_rank(cursor->txn->handle, tree, pair_bytes(&first), &from);
+  if (code == NT_OK) code = nt_rank(cursor->txn->handle, tree, pair_bytes(&past), &to);
+  transaction_resume(cursor->txn, thread);
+  return succeeded(code) ? PyLong_FromUnsignedLongLong(to - from) : NULL;
+}
+
+bool duplicates_delete_current(Cursor *cursor, nt_tree *tree, bool all_values) {
+  OWNED key = duplicates_key(cursor);
+  nt_bytes value = drop_first(cursor->last_key, cursor->key.size);
+  Entry entry;
+  return key && duplicates_delete(cursor->txn, tree, object_bytes(key), value, all_values) != RAISED &&
+         duplicates_move(cursor, NT_CURRENT, &entry);
+}
