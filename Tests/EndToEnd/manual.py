@@ -47,6 +47,7 @@ FOREIGN_FLAGS = {
     "--keep",  # every script of Tests/EndToEnd
     "--control-plane",  # kubeadm
     "--patches",  # kubeadm
+    "--for-run",  # python -m needletail convert
 }
 # Top-level directories whose files the manual may name.
 SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "python", "docs", ".ci"]

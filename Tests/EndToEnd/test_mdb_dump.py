@@ -154,6 +154,12 @@ def test_a_name_has_duplicates_or_not(store: Store, first: bytes, second: bytes,
     assert message in error(store.load(second))
 
 
+def test_records_of_named_databases_are_not_exported(store: Store) -> None:
+    output(store.load(section({b"k": b"v"}, "a")))
+    assert store.load(section({b"a": bytes(40) + b"\xff" * 8, b"k": b"v"})).returncode == 0
+    assert store.contents() == {"": {b"k": b"v"}, "a": {b"k": b"v"}}
+
+
 def test_a_directory_may_have_either_file_name(store: Store, tmp_path: Path) -> None:
     directory = lmdb(tmp_path / "environment", section({b"k": b"lmdb"}))
     assert "is an LMDB database" in error(run(*store.db, "stats", directory))

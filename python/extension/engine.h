@@ -324,6 +324,8 @@ PyObject *record_pop(Transaction *txn, FASTCALL_PARAMETERS);
 /* Returns NT_OK, NT_EXISTS or RAISED. With duplicates, *key becomes the bytes of *pair, where a cursor goes. */
 int record_store(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value,
                  uint32_t flags, Pair *pair);
+/* For a plain database. Returns NT_OK, NT_NOT_FOUND or RAISED. */
+int record_remove(Transaction *txn, nt_tree *tree, nt_bytes key);
 /* Returns the previous raw value or None. A NULL value deletes the key, or its first duplicate. */
 PyObject *record_exchange(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
 

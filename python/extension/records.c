@@ -73,8 +73,7 @@ HOT PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS) {
   return code == RAISED ? NULL : PyBool_FromLong(code == NT_OK);
 }
 
-/* Returns NT_OK, NT_NOT_FOUND or RAISED. */
-static int delete_key(Transaction *txn, nt_tree *tree, nt_bytes key) {
+int record_remove(Transaction *txn, nt_tree *tree, nt_bytes key) {
   int code = nt_delete(txn->handle, tree, key);
   return code == NT_NOT_FOUND || (edited(txn, code) && gaps_open(txn, tree, key, NULL)) ? code : RAISED;
 }
@@ -90,7 +89,7 @@ PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   OWNED owner = parse_key(argument[0], &key);
   if (!owner || !enter(txn, argument[2], &db, &tree)) return NULL;
   int code = has_duplicates(db) ? duplicates_delete(txn, tree, key, buffer_bytes(&value), value.len == 0)
-                                : delete_key(txn, tree, key);
+                                : record_remove(txn, tree, key);
   return code == RAISED ? NULL : PyBool_FromLong(code == NT_OK);
 }
 
@@ -102,7 +101,7 @@ PyObject *record_exchange(Transaction *txn, const Database *db, nt_tree *tree, n
   OWNED previous = code == NT_OK ? raw_copy(found) : Py_NewRef(Py_None);
   if (!previous) return NULL;
   bool is_done = value ? edited(txn, nt_put(txn->handle, tree, key, buffer_bytes(value), 0))
-                       : delete_key(txn, tree, key) != RAISED;
+                       : record_remove(txn, tree, key) != RAISED;
   return is_done ? Py_NewRef(previous) : NULL;
 }
 

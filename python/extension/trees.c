@@ -33,6 +33,16 @@ PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {
   return Py_NewRef(list);
 }
 
+/* Deletes the key that list_database in _environment.py has put, unless it has a value of the program's own. */
+static bool unlist_database(Transaction *txn, const Database *db) {
+  static const unsigned char record[48] = {[40 ... 47] = 0xFF};
+  nt_bytes name = object_bytes(db->name), value;
+  name.size -= db->dupsort;
+  int code = nt_get(txn->handle, NULL, name, &value);
+  if (code != NT_OK) return code == NT_NOT_FOUND || succeeded(code);
+  return !are_equal(value, (nt_bytes){record, sizeof record}) || record_remove(txn, NULL, name) != RAISED;
+}
+
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "drop", 1, {"db", "delete"});
   Database *db = NULL;
@@ -49,7 +59,7 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);
   transaction_resume(txn, thread);
-  return edited(txn, code) ? Py_NewRef(Py_None) : NULL;
+  return edited(txn, code) && (!deletes || !tree || unlist_database(txn, db)) ? Py_NewRef(Py_None) : NULL;
 }
 
 /* Data loaders call stat() for the number of entries, which must not read the whole file. */

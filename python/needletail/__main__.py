@@ -6,7 +6,7 @@ import signal
 import sys
 
 from ._errors import Error
-from ._files import DATA_FILE, LMDB_FILE
+from ._files import LMDB_FILE
 from ._run import leave_path, run
 
 
@@ -25,8 +25,9 @@ def parse_arguments() -> argparse.Namespace:
                     "The new file appears only when it is complete, and never replaces another.")
     converter.add_argument("old", metavar="OLD", help="an LMDB directory, or the file of an environment with subdir=False")
     converter.add_argument("new", metavar="NEW", help="the directory for data.ntdb, or the new file if OLD is a file")
-    converter.add_argument("--data-mdb", action="store_true",
-                           help="name the file data.mdb, as programs under `run` expect; NEW must be another directory")
+    converter.add_argument("--for-run", action="store_true",
+                           help="write what programs under `run` expect: the file name data.mdb, and a key for each named database "
+                                "in the main one. NEW must differ from OLD")
     # argparse would interpret the options of the program.
     if sys.argv[1:2] == ["run"] and (program := sys.argv[2:]) and program[0] not in ("-h", "--help"):
         if program[0].startswith("-") and not program[0].startswith(("-m", "-c")):
@@ -43,10 +44,9 @@ def convert_command(arguments: argparse.Namespace) -> None:
 
     is_under_run = leave_path()
     is_name_free = not os.path.lexists(os.path.join(arguments.new, LMDB_FILE))
-    name = LMDB_FILE if arguments.data_mdb or (is_under_run and is_name_free) else DATA_FILE
     # An exception removes the partial file.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    file, entries = convert(arguments.old, arguments.new, name)
+    file, entries = convert(arguments.old, arguments.new, for_run=arguments.for_run or (is_under_run and is_name_free))
     # print() may reject a path that is not UTF-8.
     sys.stdout.buffer.write(b"%s: %d entries converted\n" % (os.fsencode(file), entries))
 

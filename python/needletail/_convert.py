@@ -8,9 +8,9 @@ from typing import Any
 
 from ._copy import Entry, append_all
 from ._engine import Transaction
-from ._environment import DUPSORT_MARK, MAIN_TREE, copy_mode
+from ._environment import DUPSORT_MARK, MAIN_TREE, copy_mode, list_database
 from ._errors import Error, IncompatibleError, InvalidError
-from ._files import LMDB_FILE, is_lmdb_file
+from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
 from ._progress import Progress
 from ._staging import new_database, sync
 
@@ -92,7 +92,7 @@ def check_name(name: bytes, title: str, main_entries: int) -> None:
         raise IncompatibleError(f"the name of {title} is not UTF-8; rename it first") from None
 
 
-def copy_databases(source: Source, txn: Transaction[Any]) -> int:
+def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
     source.has_duplicates(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
@@ -105,6 +105,8 @@ def copy_databases(source: Source, txn: Transaction[Any]) -> int:
         check_name(name, title, main_entries)
         with Progress(title, source.txn.stat(db)["entries"]) as progress:
             total += append_all(txn, None if tree == MAIN_TREE else tree, entries, progress.show)
+        if for_run and name != MAIN_TREE:
+            list_database(txn, name)
     return total
 
 
@@ -126,8 +128,9 @@ def directory_made(path: str) -> Iterator[None]:
             raise
 
 
-def convert(old: str, new: str, name: str) -> tuple[str, int]:
-    """Return the new file and its number of entries. name is that of the file if new is a directory."""
+def convert(old: str, new: str, for_run: bool) -> tuple[str, int]:
+    """Return the new file and its number of entries."""
+    name = LMDB_FILE if for_run else DATA_FILE
     old_file = os.path.join(old, LMDB_FILE) if os.path.isdir(old) else old
     # Reports a missing or unreadable file as such.
     os.close(os.open(old_file, os.O_RDONLY | os.O_NONBLOCK))
@@ -143,4 +146,4 @@ def convert(old: str, new: str, name: str) -> tuple[str, int]:
         new_database(new, name if subdir else None, copy_mode(old_file), is_in_place) as target,
         target.begin(write=True) as txn,
     ):
-        return file, copy_databases(source, txn)
+        return file, copy_databases(source, txn, for_run)

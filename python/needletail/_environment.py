@@ -21,6 +21,8 @@ MAIN_TREE = b"default"
 DUPSORT_MARK = b"\0"
 # The bits of Transaction._tree_kinds().
 PLAIN, MARKED = 1, 2
+# LMDB's record of an empty named database. python/extension/trees.c deletes it with the database.
+DATABASE_RECORD = bytes(40) + b"\xff" * 8
 
 
 def absolute(path: str) -> str:
@@ -40,10 +42,10 @@ def reject_lmdb(path: str, new_name: str) -> None:
         import shlex
 
         is_directory = file == os.path.join(path, LMDB_FILE)
-        flag = " --data-mdb" if is_directory and new_name == LMDB_FILE else ""
+        flag = " --for-run" if new_name == LMDB_FILE else ""
         raise InvalidError(f"{path} contains an LMDB database; convert it with `python -m needletail convert "
                            f"{shlex.quote(path if is_directory else file)} NEW{flag}`, or with mdb_dump and "
-                           "`needletail db import`") from None
+                           "`needletail db import`. Then open NEW, or move it to this path") from None
 
 
 def check_path(path: str, subdir: bool) -> None:
@@ -73,6 +75,11 @@ def set_permissions(file: str, mode: int) -> None:
                     os.chmod(path, mode & 0o666 & ~int(line.split()[1], 8))
 
 
+def list_database(txn: Transaction[Any], name: bytes) -> None:
+    """Programs for py-lmdb look for a named database among the keys of the main one."""
+    txn.put(name, DATABASE_RECORD, overwrite=False, db=_Database(txn.env, None))
+
+
 def open_named(txn: Transaction[Any], name: bytes, dupsort: bool, dupfixed: bool, create: bool) -> _Database | None:
     """Return None if the database does not exist afterwards."""
     kinds = txn._tree_kinds(name)
@@ -81,13 +88,15 @@ def open_named(txn: Transaction[Any], name: bytes, dupsort: bool, dupfixed: bool
                                 "program in another language has created; drop the latter with that program")
     if dupsort and kinds == PLAIN:
         raise IncompatibleError(f"the database {name!r} exists without dupsort")
-    if dupsort := dupsort or kinds == MARKED:
-        name += DUPSORT_MARK
-    elif dupfixed:
+    dupsort = dupsort or kinds == MARKED
+    if dupfixed and not dupsort:
         raise IncompatibleError("dupfixed needs dupsort=True")
+    tree = name + DUPSORT_MARK if dupsort else name
     if create and not kinds:
-        txn._create_tree(name)
-    return _Database(txn.env, name, dupsort, dupfixed) if kinds or create else None
+        txn._create_tree(tree)
+        if txn.env._new_name == LMDB_FILE:
+            list_database(txn, name)
+    return _Database(txn.env, tree, dupsort, dupfixed) if kinds or create else None
 
 
 def check_copy_arguments(compact: bool, txn: object) -> None:

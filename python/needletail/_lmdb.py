@@ -29,7 +29,10 @@ __all__ = [
 
 
 class Environment(_environment.Environment):
-    """needletail.Environment, whose new directories and copies get the file data.mdb. lib_version is ignored."""
+    """needletail.Environment, whose new directories and copies get the file data.mdb.
+
+    As in LMDB, a new named database is also a key of the main one. lib_version is ignored.
+    """
 
     __slots__ = ()
     _new_name = LMDB_FILE

@@ -1,13 +1,14 @@
 """Starts a program in which `import lmdb` returns Needletail."""
 
 import os
+import re
 import shutil
 import sys
 from typing import NoReturn
 
 from ._errors import Error
 
-# Has only the module lmdb.
+# Has the module lmdb, and a sitecustomize that gives it precedence.
 PATH_ENTRY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_path")
 
 
@@ -25,6 +26,8 @@ def run(program: list[str]) -> NoReturn:
     if sys.flags.ignore_environment:
         raise Error("Python's options -E and -I ignore PYTHONPATH, so the program would use py-lmdb; omit them")
     first, *rest = program
+    if re.fullmatch(r"python[\d.]*", os.path.basename(first)):
+        raise Error(f"name the script without {first}; to use another interpreter, start that one with -m needletail")
     if not first.startswith("-") and not os.path.exists(first):
         first = shutil.which(first) or first
     path = [PATH_ENTRY, *filter(None, [os.environ.get("PYTHONPATH")])]

@@ -82,9 +82,9 @@ def test_duplicates_are_converted(tmp_path, version, flags):
 
 def test_no_database_in_the_new_directory_is_hidden(tmp_path):
     old, other = create(tmp_path / "old", {None: {b"k": b"v"}}), create(tmp_path / "other", {None: {}})
-    assert convert(old, tmp_path / "new", "--data-mdb").returncode == 0
+    assert convert(old, tmp_path / "new", "--for-run").returncode == 0
     assert (os.listdir(tmp_path / "new"), contents(tmp_path / "new")) == (["data.mdb"], {None: {b"k": b"v"}})
-    for arguments in ([tmp_path / "new"], [other], [old, "--data-mdb"]):
+    for arguments in ([tmp_path / "new"], [other], [old, "--for-run"]):
         assert "File exists" in convert(old, *arguments).stderr
     assert not list(tmp_path.glob("*/data.ntdb"))
 

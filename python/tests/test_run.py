@@ -107,3 +107,39 @@ def test_py_lmdb_rejects_the_new_file_and_leaves_it_unchanged(run, tmp_path):
         lmdb.open(str(tmp_path / "db"))
     assert (tmp_path / "db/data.mdb").read_bytes() == before
     assert contents(tmp_path / "db") == {None: {b"k": b"v"}}
+
+
+def test_named_databases_are_keys_of_the_main_one(python, run, tmp_path):
+    code = """
+import lmdb, sys
+env = lmdb.open(sys.argv[1], max_dbs=4)
+with env.begin(write=True) as txn:
+    print(list(txn.cursor().iternext(values=False)))
+    txn.put(b"key", b"")
+    dbs = [env.open_db(b"%s %d" % (sys.argv[2].encode(), number), txn, dupsort=number % 2 == 1) for number in range(4)]
+    for db, delete in zip(dbs, [True, True, False]):
+        txn.drop(db, delete)
+    print(list(txn.cursor().iternext(values=False)), txn.get(b"old 2") is None, txn.get(b"old 1"), txn.stat(env.open_db(txn=txn))["entries"])
+"""
+    assert run("-c", code, "ours", "old").stdout == python("-c", code, "theirs", "old", check=True).stdout
+    python("-m", "needletail", "convert", "theirs", "converted", "--for-run", check=True)
+    assert run("-c", code, "converted", "new").stdout == python("-c", code, "theirs", "new", check=True).stdout
+
+
+def test_a_key_of_the_program_outlasts_a_database_of_that_name(run, tmp_path):
+    run("-c", WRITE + "with lmdb.open('db') as env, env.begin(write=True) as txn: txn.drop(env.open_db(b'k', txn))", check=True)
+    assert contents(tmp_path / "db") == {None: {b"k": b"v"}}
+
+
+def test_the_order_of_sys_path_does_not_select_py_lmdb(run, tmp_path, monkeypatch):
+    (tmp_path / "site").mkdir()
+    (tmp_path / "site/sitecustomize.py").write_text("print('customized')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"), prepend=os.pathsep)
+    code = f"import sys; sys.path.insert(0, {os.path.dirname(lmdb.__path__[0])!r}); import lmdb; print(lmdb.__name__)"
+    assert run("-c", code).stdout.splitlines()[-2:] == ["customized", "needletail._lmdb"]
+
+
+@pytest.mark.parametrize(("program", "message"), [(["-m", "lmdb", "stat"], "not available"), (["python3", "job.py"], "without python3")])
+def test_what_cannot_run_says_so(run, program, message):
+    done = run(*program)
+    assert (done.returncode, message in done.stderr) == (1, True)

@@ -110,5 +110,10 @@ private func checkRoundTrip(_ database: Database, _ contents: Contents, _ encodi
   defer { copy.close() }
   if let error = try load(text, into: copy) { throw error }
   let copied = try copy.allContents()
-  precondition(copied == contents, "export and import have changed the contents")
+  var expected = contents
+  for name in contents.keys.filter({ $0 != unnamed }).map({ $0.last == 0 ? Array($0.dropLast()) : $0 })
+  where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
+    expected[unnamed]?[name] = nil
+  }
+  precondition(copied == expected, "export and import have changed the contents")
 }

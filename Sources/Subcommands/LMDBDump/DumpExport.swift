@@ -5,6 +5,8 @@ import NeedletailDumps
 
 struct DumpExport {
   private let trees: [String]
+  /// The names that `trees` have in LMDB.
+  private let databases: Set<[UInt8]>
   private(set) var entries: UInt64 = 0
   /// An upper bound on the size of the LMDB file. mdb_load fails when its map is full, and unused space costs nothing.
   private(set) var mapSize: UInt64 = 64 << 20
@@ -15,10 +17,12 @@ struct DumpExport {
     let names = only.map { [Self.tree(named: $0, among: all)] } ?? all
     // mdb_load puts a section without a name into the database that was named last.
     trees = names.filter { $0 == DumpFormat.unnamedTree } + names.filter { $0 != DumpFormat.unnamedTree }
+    databases = Set(
+      trees.filter { $0 != DumpFormat.unnamedTree }.map { Array((Duplicates.database(in: $0) ?? $0).utf8) })
     try checkNamesDiffer()
     for tree in trees {
       try checkName(of: tree, snapshot)
-      try Self.forEachEntry(of: tree, in: snapshot) { key, value in
+      try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
         try count(key: key.byteCount, value: value.byteCount, tree)
         progress(entries)
       }
@@ -38,7 +42,7 @@ struct DumpExport {
     for tree in trees {
       let name = Duplicates.database(in: tree)
       writer.beginSection(name: tree == DumpFormat.unnamedTree ? nil : name ?? tree, hasDuplicates: name != nil)
-      try Self.forEachEntry(of: tree, in: snapshot) { key, value in
+      try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
         try writer.add(key)
         try writer.add(value)
         written += 1
@@ -57,12 +61,19 @@ struct DumpExport {
 
   /// Visits the keys and values as LMDB stores them.
   private static func forEachEntry(
-    of tree: String, in snapshot: borrowing ReadTransaction, _ visit: (RawSpan, RawSpan) throws -> Void
+    of tree: String, in snapshot: borrowing ReadTransaction, _ databases: Set<[UInt8]>,
+    _ visit: (RawSpan, RawSpan) throws -> Void
   ) throws {
     let name = Duplicates.database(in: tree)
     var entries = try snapshot.tree(tree).entries()
     while let entry = try entries.next() {
       guard let name else {
+        // mdb_load makes its own record of each named database. `python -m needletail run` imitates them.
+        if tree == DumpFormat.unnamedTree, isRecord(entry.value),
+          databases.contains(entry.key.withUnsafeBytes { Array($0) })
+        {
+          continue
+        }
         try visit(entry.key, entry.value)
         continue
       }
@@ -71,6 +82,10 @@ struct DumpExport {
       else { throw DumpError("tree '\(name)' has an entry that is not a duplicate: export the others with --tree") }
       try visit(key.span.bytes, value.span.bytes)
     }
+  }
+
+  private static func isRecord(_ value: RawSpan) -> Bool {
+    value.byteCount == 48 && DumpFormat.isDatabaseRecord(value.withUnsafeBytes { Array($0) })
   }
 
   private mutating func count(key: Int, value: Int, _ tree: String) throws(DumpError) {
@@ -105,7 +120,7 @@ struct DumpExport {
     }
     guard trees.first == DumpFormat.unnamedTree else { return }
     let unnamed = try snapshot.tree(DumpFormat.unnamedTree)
-    if try unnamed.get(bytes.span.bytes)?.byteCount != nil {
+    if let value = try unnamed.get(bytes.span.bytes), !Self.isRecord(value) {
       throw DumpError(
         "'\(name)' is both a tree and a key of the tree \(DumpFormat.unnamedTree), which LMDB cannot store: "
           + "export them to separate environments with --tree")
