@@ -4,32 +4,34 @@
 /* LMDB's limit for a key and for a duplicate. Programs rely on its error. */
 enum { DUPLICATE_MAX = 511 };
 
-static void close_handle(nt_cursor **handle) { nt_cursor_close(*handle); }
-#define HANDLE __attribute__((cleanup(close_handle))) nt_cursor *
+/* Opening a cursor for each get would cost a tenth of its time. */
+static int open_finder(Transaction *txn, nt_tree *tree) {
+  if (txn->finder && txn->finder_tree == tree) return NT_OK;
+  nt_cursor_close(txn->finder);
+  txn->finder_tree = tree;
+  return nt_cursor_open(txn->handle, tree, &txn->finder);
+}
 
-/* Finds the first entry from target on, and returns NT_NOT_FOUND unless it has the key of pair. The caller closes
- * *handle, which keeps *found valid. */
-static int find(Transaction *txn, nt_tree *tree, const Pair *pair, nt_bytes target, nt_cursor **handle, nt_bytes *found) {
+/* Moves txn->finder to the first entry from target on. Returns NT_NOT_FOUND unless that has the key of pair. */
+static int find(Transaction *txn, nt_tree *tree, const Pair *pair, nt_bytes target, nt_bytes *found) {
   *found = target;
   PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
-  int code = nt_cursor_open(txn->handle, tree, handle);
-  if (code == NT_OK) code = nt_cursor_get(*handle, NT_SEEK, found, NULL);
+  int code = open_finder(txn, tree);
+  if (code == NT_OK) code = nt_cursor_get(txn->finder, NT_SEEK, found, NULL);
   transaction_resume(txn, thread);
   return code == NT_OK && !starts_with(*found, pair_key(pair)) ? NT_NOT_FOUND : code;
 }
 
 static int has_value_from(Transaction *txn, nt_tree *tree, const Pair *pair, nt_bytes target) {
-  HANDLE handle = NULL;
   nt_bytes found;
-  return find(txn, tree, pair, target, &handle, &found);
+  return find(txn, tree, pair, target, &found);
 }
 
-PyObject *duplicates_get(Transaction *txn, nt_tree *tree, nt_bytes key) {
+HOT PyObject *duplicates_get(Transaction *txn, nt_tree *tree, nt_bytes key) {
   PAIR pair = {0};
-  HANDLE handle = NULL;
   nt_bytes found;
   if (!pair_join(&pair, key, NO_BYTES)) return NULL;
-  int code = find(txn, tree, &pair, pair_key(&pair), &handle, &found);
+  int code = find(txn, tree, &pair, pair_key(&pair), &found);
   if (code == NT_NOT_FOUND) Py_RETURN_NONE;
   return succeeded(code) ? raw_copy(drop_first(found, pair.key_size)) : NULL;
 }
@@ -60,13 +62,12 @@ int duplicates_put(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes value
 }
 
 static int delete_values(Transaction *txn, nt_tree *tree, const Pair *pair) {
-  HANDLE handle = NULL;
   nt_bytes found;
-  int code = find(txn, tree, pair, pair_key(pair), &handle, &found);
+  int code = find(txn, tree, pair, pair_key(pair), &found);
   if (code != NT_OK) return code;
   while (code == NT_OK && starts_with(found, pair_key(pair))) {
-    code = nt_cursor_delete(handle);
-    if (code == NT_OK) code = nt_cursor_get(handle, NT_NEXT, &found, NULL);
+    code = nt_cursor_delete(txn->finder);
+    if (code == NT_OK) code = nt_cursor_get(txn->finder, NT_NEXT, &found, NULL);
   }
   return code == NT_NOT_FOUND ? NT_OK : code;
 }

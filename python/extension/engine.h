@@ -137,6 +137,8 @@ typedef struct {
   Database *db;   /* the default database, or NULL */
   nt_txn *handle; /* outlives the active state while views exist */
   nt_tree *existing_tree;
+  nt_cursor *finder; /* NULL, or the cursor in finder_tree with which duplicates.c searches */
+  nt_tree *finder_tree;
   unsigned long generation, attachment_id;
   FileID file;       /* this and the next are for transaction_inherit */
   uint64_t snapshot;

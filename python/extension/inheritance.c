@@ -33,7 +33,8 @@ bool transaction_inherit(Transaction *txn) {
     return reject("the database has changed since");
   }
   txn->handle = handle;
-  txn->existing_tree = NULL;
+  txn->existing_tree = txn->finder_tree = NULL;
+  txn->finder = NULL;
   txn->attachment_id = env->process.attachment->id;
   txn->generation = process_generation;
   link_init(&txn->cursors);

@@ -164,6 +164,8 @@ static PyObject *check_entries(Transaction *txn, NO_PARAMETERS) {
 }
 
 static void close_cursors(Transaction *txn) {
+  if (txn->finder) nt_cursor_close(txn->finder);
+  txn->finder = NULL;
   while (!link_is_empty(&txn->cursors)) cursor_free_handle(LINK_OWNER(Cursor, txn->cursors.next));
 }
 

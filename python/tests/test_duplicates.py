@@ -104,7 +104,7 @@ def test_a_packed_tree_has_only_its_own_values(env):
         cursor = txn.cursor(dbs[1])
         assert [(key, cursor.count()) for key in cursor.iternext_nodup()] == [(b"a", 3), (b"b", 1), (b"c", 2)]
         assert cursor.last() and cursor.delete(dupdata=True) and not cursor.next()
-        assert [txn.stat(db)["entries"] for db in dbs] == [6, 4, 6]
+        assert [(txn.stat(db)["entries"], txn.get(b"c", db=db)) for db in dbs] == [(6, b"1"), (4, None), (6, b"1")]
 
 
 @pytest.mark.parametrize("write", [False, True])
@@ -206,10 +206,10 @@ def test_iterprev_after_deleting_the_last_value_of_a_key_yields_the_earlier_entr
 def test_a_forked_child_continues_in_the_key(env, tags):
     with env.begin(db=tags) as txn:
         cursor = txn.cursor()
-        assert cursor.set_key_dup(b"a", b"2")
+        assert cursor.set_key_dup(b"a", b"2") and txn.get(b"a")
         if (child := os.fork()) == 0:
             try:
-                os._exit(int((cursor.count(), list(cursor.iternext_dup())) != (3, [b"2", b"3"])))
+                os._exit(int((cursor.count(), list(cursor.iternext_dup()), txn.get(b"c")) != (3, [b"2", b"3"], b"1")))
             finally:
                 os._exit(2)
         assert os.waitpid(child, 0)[1] == 0
