@@ -20,10 +20,11 @@ static unsigned char *reserve(Pair *pair, size_t size) {
 }
 
 bool pair_join(Pair *pair, nt_bytes key, nt_bytes value) {
-  unsigned char *start = reserve(pair, 2 * key.size + 2 + value.size), *next = start;
-  if (!start) return false;
   const unsigned char *rest = key.data, *end = rest + key.size;
-  if (!memchr(rest, 0, key.size)) {
+  bool has_zeros = memchr(rest, 0, key.size);
+  unsigned char *start = reserve(pair, (has_zeros ? 2 : 1) * key.size + 2 + value.size), *next = start;
+  if (!start) return false;
+  if (!has_zeros) {
     next = mempcpy(next, rest, key.size);
   } else {
     /* Zeros come in runs, as in big-endian integers, so a search for each would be slower. */
