@@ -127,7 +127,7 @@ class Environment(BaseEnvironment):
     After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
     """
 
-    __slots__ = ("__weakref__", "_absolute_path", "_file", "_flags", "_path")
+    __slots__ = ("__weakref__", "_absolute_path", "_data_file", "_flags", "_path")
     # For a directory without a database.
     _new_name = DATA_FILE
 
@@ -149,18 +149,18 @@ class Environment(BaseEnvironment):
             check_path(path, subdir)
             if subdir and create and not readonly:
                 create_directory(path, mode)
-            self._open(path, {name: bool(value) for name, value in flags.items()}, mode, txn_memory or 0)
+            self._open_data_file(path, {name: bool(value) for name, value in flags.items()}, mode, txn_memory or 0)
         except Error:
             # The library leaves a foreign file unchanged. Reading the header first would delay a cold open.
             reject_lmdb(path, self._new_name)
             raise
         if not readonly:
             close_when_worker_ends(self)
-        if subdir and self._new_name == LMDB_FILE != os.path.basename(self._file):
-            warnings.warn(f"the database is {self._file}, so a backup that looks for {LMDB_FILE} misses it; while no program has it "
+        if subdir and self._new_name == LMDB_FILE != os.path.basename(self._data_file):
+            warnings.warn(f"the database is {self._data_file}, so a backup that looks for {LMDB_FILE} misses it; while no program has it "
                           f"open, move any {LMDB_FILE} away and give it that name", stacklevel=3)
 
-    def _open(self, path: str, flags: dict[str, bool], mode: int, txn_memory: int) -> None:
+    def _open_data_file(self, path: str, flags: dict[str, bool], mode: int, txn_memory: int) -> None:
         with choosing_file(path, self._new_name if flags["subdir"] else None) as file:
             self._set_options(path, file, flags, txn_memory)
             is_new = not os.path.exists(file)
@@ -172,7 +172,7 @@ class Environment(BaseEnvironment):
         self._check_open()
         # The copy of a writer with lock=False must not exclude that writer.
         lock = self._flags["lock"] or not self._flags["readonly"]
-        return self._absolute_path, self._flags | {"readonly": True, "lock": lock}, os.path.basename(self._file)
+        return self._absolute_path, self._flags | {"readonly": True, "lock": lock}, os.path.basename(self._data_file)
 
     def __setstate__(self, state: tuple[Any, ...]) -> None:
         # Earlier releases have not pickled the name.
@@ -186,7 +186,7 @@ class Environment(BaseEnvironment):
     def _set_options(self, path: str, file: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         immutable = flags["readonly"] and not flags["lock"]
         self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], txn_memory)
-        self._path, self._absolute_path, self._file, self._flags = path, absolute(path), absolute(file), flags
+        self._path, self._absolute_path, self._data_file, self._flags = path, absolute(path), absolute(file), flags
 
     def __enter__(self) -> Self:
         return self
@@ -264,7 +264,7 @@ class Environment(BaseEnvironment):
         if not (path := os.fsdecode(path)):
             raise InvalidParameterError("the path must not be empty")
         with self._snapshot(txn) as snapshot:
-            copy_to_path(snapshot, path, self._new_name if self._flags["subdir"] else None, copy_mode(self._file))
+            copy_to_path(snapshot, path, self._new_name if self._flags["subdir"] else None, copy_mode(self._data_file))
 
     def copyfd(self, fd: int, compact: bool = False, txn: Transaction[Any] | None = None) -> None:
         """Write the same copy to a file descriptor, which may be a pipe. Needs room for it in the temporary directory."""
