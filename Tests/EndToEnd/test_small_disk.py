@@ -322,7 +322,7 @@ def fill_file(node: Node) -> int:
 
 
 def assert_compacts_on_a_full_disk(disk: Disk, at: int) -> None:
-    node = disk.node.start().ready()
+    node = disk.node
     disk.leave_free(0)
     used = bytes_in_use(node)
     call(node, COMPACT, message(f1=at, f2=1))
@@ -333,7 +333,9 @@ def assert_compacts_on_a_full_disk(disk: Disk, at: int) -> None:
 @both_formats
 def test_compaction_on_a_full_disk_finishes(disk: Disk, flag: str) -> None:
     """Only checkpoints can give it room."""
-    assert_compacts_on_a_full_disk(disk, fill_file(disk.node.start(flag).ready()))
+    deleted_at = fill_file(disk.node.start(flag).ready())
+    disk.node.start().ready()
+    assert_compacts_on_a_full_disk(disk, deleted_at)
 
 
 def test_compaction_on_a_full_disk_drops_spare_segments(disk: Disk) -> None:
@@ -343,5 +345,10 @@ def test_compaction_on_a_full_disk_drops_spare_segments(disk: Disk) -> None:
     spares = [wal / f"spare-{number:016x}" for number in (1000, 1001)]
     for spare in spares:
         spare.write_bytes(bytes(64 * MIB))
+    disk.node.start().ready()
+    # It also removes the previous segment, in the background. That would give the compaction room.
+    wait_for("the removal of the previous segment", lambda: len(list(wal.glob("*.wal"))) == 1)
+    size = sum(path.stat().st_blocks * 512 for path in disk.path.rglob("*"))
+    wait_for("the release of its space", lambda: shutil.disk_usage(disk.path).used <= size)
     assert_compacts_on_a_full_disk(disk, deleted_at)
     wait_for("the removal of the spares", lambda: not any(spare.exists() for spare in spares))
