@@ -363,14 +363,15 @@ def unreadable_pages(report, programs, folder, rng):
 
     directory = copy_tree(source, os.path.join(folder, "unreadable-copy"))
     server = Server(programs.server, directory)
-    os.truncate(os.path.join(directory, database), 16 * PAGE)
+    # Cut all of it. If the kernel cannot split a huge page that the cut crosses, the rest stays mapped and reads as zeros.
+    os.truncate(os.path.join(directory, database), 0)
     with contextlib.suppress(StatusError, OSError), server.client(timeout=60) as client:
         for key in records:
             client.get(key)
     code, said = server.wait(), server.log()
     place = re.search(re.escape(database) + r": page (\d+) \(byte (\d+)\) cannot be read", said)
     report.check(
-        code == 1 and place and 16 <= int(place[1]) == int(place[2]) // PAGE,
+        code == 1 and place and 0 < int(place[1]) == int(place[2]) // PAGE,
         "a page that cannot be read ends the server with 1 and a line that names file and page", f"exit {code}\n{said[-1500:]}")
 
     def salvage(directory):
