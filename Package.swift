@@ -236,7 +236,8 @@ let package = Package(
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
         "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
-        "NeedletailSnapshot", "NeedletailCommit", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailMessages", "NeedletailSnapshot", "NeedletailCommit", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailTransport",
         external("Histogram", "hdrhistogram-swift"),
       ],
       path: "Benchmarks/BenchDrivers",

@@ -146,12 +146,5 @@ struct MessageBytes {
 
   mutating func raw(_ value: [UInt8]) { content += value }
 
-  private mutating func varint(_ value: UInt64) {
-    var rest = value
-    while rest >= 0x80 {
-      content.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-      rest >>= 7
-    }
-    content.append(UInt8(truncatingIfNeeded: rest))
-  }
+  private mutating func varint(_ value: UInt64) { content += [UInt8](varint: value) }
 }

@@ -199,3 +199,15 @@ extension ProtoEncodable {
     encode(to: &writer)
   }
 }
+
+extension [UInt8] {
+  /// For messages that are not on a hot path.
+  package init(varint value: UInt64) {
+    let size = ProtoWriter.size(varint: value)
+    self.init(unsafeUninitializedCapacity: size) { buffer, count in
+      var writer = ProtoWriter(buffer.baseAddress.unsafelyUnwrapped)
+      writer.varint(value)
+      count = size
+    }
+  }
+}

@@ -1,5 +1,6 @@
 // The MVCC tests.
 import Foundation
+import NeedletailMessages
 import NeedletailTransport
 
 package enum MVCCTest: String, CaseIterable {
@@ -123,7 +124,7 @@ package final class MVCCSuite {
     var rng = Rng(seed: UInt64(repetition))
     let latencies = try measure {
       let wanted = first + rng.below(10_000)
-      let body = try caller.call(.range, message(key: name, end: []) + [0x20] + varint(wanted))
+      let body = try caller.call(.range, message(key: name, end: []) + [0x20] + [UInt8](varint: wanted))
       return try modRevision(in: body) == wanted
     }
     return report(latencies) { $0.add("versions", 10_001) }
@@ -143,7 +144,7 @@ package final class MVCCSuite {
     let newest = try revision(of: try caller.call(.range, message(key: [1], end: [])))
     let removal = CompactionOutcome()
     let started = nanoseconds()
-    let request = [0x08] + varint(newest) + [0x10, 1]
+    let request = [0x08] + [UInt8](varint: newest) + [0x10, 1]
     let thread = Thread {
       // The server responds when the removal is complete and durable.
       let outcome = Result { try FrameCaller(port: port).call(.compact, request).count }
@@ -252,18 +253,9 @@ package final class MVCCSuite {
 
   /// Fields 1 and 2, both bytes: a range's key and end, or a put's key and value.
   private func message(key: [UInt8], end: [UInt8]) -> [UInt8] {
-    var body = [0x0A] + varint(UInt64(key.count)) + key
-    if !end.isEmpty { body += [0x12] + varint(UInt64(end.count)) + end }
+    var body = [0x0A] + [UInt8](varint: UInt64(key.count)) + key
+    if !end.isEmpty { body += [0x12] + [UInt8](varint: UInt64(end.count)) + end }
     return body
-  }
-
-  private func varint(_ number: UInt64) -> [UInt8] {
-    var (rest, bytes): (UInt64, [UInt8]) = (number, [])
-    while rest >= 128 {
-      bytes.append(UInt8(rest & 127) | 128)
-      rest >>= 7
-    }
-    return bytes + [UInt8(rest)]
   }
 
   /// RangeResponse's count (field 4), which follows all key-value pairs.

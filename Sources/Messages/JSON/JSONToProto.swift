@@ -253,12 +253,10 @@ package struct JSONToProto {
 
 extension OutBuffer {
   package mutating func appendVarint(_ value: UInt64) {
-    var rest = value
-    while rest >= 0x80 {
-      append(byte: UInt8(truncatingIfNeeded: rest) | 0x80)
-      rest >>= 7
-    }
-    append(byte: UInt8(truncatingIfNeeded: rest))
+    let size = ProtoWriter.size(varint: value)
+    var writer = ProtoWriter(reserve(size))
+    writer.varint(value)
+    advance(size)
   }
 
   /// Begins a length-delimited field whose length is known when it ends; `close` takes what this returns.
