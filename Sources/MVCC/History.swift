@@ -115,17 +115,3 @@ struct History {
     }
   }
 }
-
-extension Store {
-  /// A point get at a past revision that also reports the number of log rows it read.
-  package func historicalGet(
-    _ view: SnapshotView, key: UnsafeRawBufferPointer, revision: UInt64, hops: inout Int
-  ) throws(MVCCError) -> RecordFields? {
-    guard let newest = try state(view).last(key, at: .max) else { return nil }
-    var history = History(state(view))
-    let version = try history.version(of: key, from: newest, at: revision)
-    hops = history.hops
-    guard let version else { return nil }
-    return try RecordFields(version.fields)
-  }
-}

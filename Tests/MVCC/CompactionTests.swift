@@ -1,7 +1,8 @@
 // Compaction: the revisions that it rejects, the rows that it removes and keeps, and removal that may stop anywhere.
 import NeedletailBackend
-import NeedletailMVCC
 import Testing
+
+@testable import NeedletailMVCC
 
 @Suite struct CompactionTests {
   @Test func compactionRejectsFutureAndCompactedRevisions() throws {
@@ -148,10 +149,6 @@ import Testing
     _ = try fixture.compact(201)
     while try fixture.removeCompacted(rows: 10) {}
     #expect(try fixture.entries(fixture.store.log) == 1)
-    var hops = 0
-    let fields = try withBytes([7], []) { (key, _) throws(MVCCError) in
-      try fixture.store.historicalGet(view, key: key, revision: 20, hops: &hops)
-    }
-    #expect(fields?.modRevision == 20)
+    #expect(try fixture.store.historicalGet(view, [7], 20).mod == 20)
   }
 }

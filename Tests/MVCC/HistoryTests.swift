@@ -1,17 +1,26 @@
 // Reading the past of keys with long histories, and across restarts.
 import NeedletailBackend
-import NeedletailMVCC
 import Testing
+
+@testable import NeedletailMVCC
+
+extension Store {
+  /// The modification revision of a key at a past revision, and the number of log rows that were read for it.
+  func historicalGet(_ view: SnapshotView, _ key: Bytes, _ revision: UInt64) throws -> (mod: UInt64?, hops: Int) {
+    try withBytes(key, []) { (key, _) throws(MVCCError) in
+      guard let newest = try state(view).last(key, at: .max) else { return (nil, 0) }
+      var history = History(state(view))
+      guard let version = try history.version(of: key, from: newest, at: revision) else { return (nil, history.hops) }
+      return (try RecordFields(version.fields).modRevision, history.hops)
+    }
+  }
+}
 
 @Suite struct HistoryTests {
   private func historicalGet(_ fixture: Fixture, _ key: Bytes, _ revision: UInt64) throws -> (mod: UInt64?, hops: Int) {
     let view = fixture.reader.pin()
     defer { fixture.reader.unpin() }
-    var hops = 0
-    let fields = try withBytes(key, []) { (key, _) throws(MVCCError) in
-      try fixture.store.historicalGet(view, key: key, revision: revision, hops: &hops)
-    }
-    return (fields?.modRevision, hops)
+    return try fixture.store.historicalGet(view, key, revision)
   }
 
   /// 60,000 versions of one key: any of them within 23 log rows (20-mvcc.md's bound for links of base 4).
