@@ -262,6 +262,13 @@ def test_distribution(bench: Bench, node: Node, distribution: str) -> None:
     assert (max(updates) == updates[-1] > 300) == (distribution == "latest"), updates
 
 
+def test_hot_distribution(bench: Bench, node: Node) -> None:
+    bench.server(f"{target(node, 'native')} --n 2000 --tests put --distribution hot --seconds 100 --loads 4x16 "
+                 f"--max-write-bytes {5000 * (24 + 256)}")
+    updated = [at for at, (_, version) in enumerate(last_records(node, 2000).values()) if version > 1]
+    assert 90 < len(updated) <= 100 and updated[-1] - updated[0] > 1500, updated
+
+
 def test_workload_file(bench: Bench, node: Node) -> None:
     lines = ["\ufeff# A comment", "! Another", "", "workload=site.ycsb.workloads.CoreWorkload", "recordcount = 100", "fieldcount:4",
              "fieldlength 50", "readproportion=0.75", "updateproportion=0.25  ", "hotspotdatafraction=0.2", "readallfields=true",

@@ -22,6 +22,8 @@ package enum YCSBStep: String, CaseIterable {
 
 package enum Distribution: String, CaseIterable {
   case uniform, zipfian, latest
+  /// A hundred scattered records, which stay in the page cache however large the store is.
+  case hot
 }
 
 package struct YCSBWorkload {
@@ -158,6 +160,7 @@ package struct YCSBClient {
     switch workload.distribution {
     case .uniform: return rng.below(records.count)
     case .zipfian: return mix64(popularity.scrambled.rank(&rng)) % records.count
+    case .hot: return mix64(rng.below(100)) % records.count
     case .latest:
       let age = popularity.latest.rank(&rng)
       return age < inserted ? own(inserted - 1 - age) : records.count - 1 - (age - inserted)

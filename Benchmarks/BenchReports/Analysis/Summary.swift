@@ -39,7 +39,8 @@ extension Analysis {
     var mix = results.load["operation"].isEmpty ? results.participants[0].lines[0].fields.text("mix") : ""
     // The mix names the workload's own distribution, which a server's load can replace.
     if results.load["suite"] == "server" {
-      mix.replace(/, (uniform|zipfian|latest)/, with: ", " + results.load["distribution"].sanitized, maxReplacements: 1)
+      mix.replace(
+        /, (uniform|zipfian|latest|hot)/, with: ", " + results.load["distribution"].sanitized, maxReplacements: 1)
     }
     let name = names[results.load] + (mix.isEmpty ? "" : " (\(mix))")
     guard let ranking, configurations.count > 1, let base = ranking.baseline else { return name }

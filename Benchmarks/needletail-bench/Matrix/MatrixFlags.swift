@@ -32,7 +32,8 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
   @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
     String?
-  @Option(help: "Distribution of the requested keys: uniform, zipfian or latest.") var distribution: String?
+  @Option(help: "Distribution of the requested keys: uniform, zipfian, latest, or hot (100 keys).")
+  var distribution: String?
   @Option(help: "Open-loop rates in requests/s, comma-separated, such as 500,20k.") var rates: String?
   @Option(
     help: ArgumentHelp(

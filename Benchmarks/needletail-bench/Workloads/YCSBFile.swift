@@ -67,7 +67,7 @@ struct YCSBFile {
       if let weight { weights[step] = weight }
     }
     guard weights.values.contains(where: { $0 > 0 }) else { throw BenchError("\(path): all proportions are 0") }
-    let distribution = try take("requestdistribution", "uniform, zipfian or latest") { Distribution(rawValue: $0) }
+    let distribution = try take("requestdistribution", "uniform, zipfian, latest or hot") { Distribution(rawValue: $0) }
     workload = YCSBWorkload(name: (path as NSString).lastPathComponent, weights, distribution ?? .uniform)
     let isZipfian = take("scanlengthdistribution", ifOneOf: ["zipfian"]) != nil
     let longest = try takeCount("maxscanlength") ?? 1_000
