@@ -15,7 +15,7 @@ from harness import main, varint
 HERE = os.path.dirname(__file__)
 # One small result of each kind. A report of a large one takes seconds in an unoptimised build.
 RECORDED_SAMPLE = sorted(glob.glob(os.path.join(HERE, "recorded/*.jsonl")))
-# python.jsonl is written by perf/python-reads, in a format of its own.
+# The results of the Python module have a format of their own.
 RECORDED = RECORDED_SAMPLE + [path for path in sorted(glob.glob(os.path.join(HERE, "../../perf/results/*.jsonl"))) if not path.endswith("python.jsonl")]
 
 

@@ -137,12 +137,13 @@ def test_check_fails(checkout: Path, path: str, old: str, new: str, message: str
     assert done.returncode == 1 and message in done.stderr, done.stderr
 
 
-def engine_rows(checkout: Path, name: str, speeds: dict[str, dict[str, int]]) -> None:
-    """Stores a result of the published commit. `speeds` is by shape and label."""
+def engine_rows(checkout: Path, name: str, speeds: dict[str, dict[str, int]], test: str = "get", by: str = "shape") -> None:
+    """Stores a result of the published commit. `speeds` is by the field `by`, and by label."""
     header = (ROOT / "perf/results/engine.jsonl").read_text().splitlines()[0]
-    rows = [{"label": label, "engine": label, "shape": shape, "test": "get", "n": 100, "rep": 1, "ops_per_s": speed}
-            for shape, own in speeds.items() for label, speed in own.items()]
-    shutil.copytree(ROOT / "perf/results", checkout / "perf/results", dirs_exist_ok=True)
+    rows = [{"label": label, "engine": label, "test": test, by: case, "n": 100, "rep": 1, "ops_per_s": speed}
+            for case, own in speeds.items() for label, speed in own.items()]
+    if not (checkout / "perf/results/engine.jsonl").exists():
+        shutil.copytree(ROOT / "perf/results", checkout / "perf/results", dirs_exist_ok=True)
     shutil.copy(ROOT / "docs/latency.html", checkout / "docs")
     (checkout / f"perf/results/{name}.jsonl").write_text("\n".join([header, *map(json.dumps, rows)]) + "\n")
 
@@ -153,6 +154,18 @@ def test_headline_names_the_worst_shape_with_and_without_huge_pages(checkout: Pa
     assert figures(checkout, "--render").returncode == 0
     huge, small = (checkout / "README.md").read_text().split("Without huge pages")
     assert "2.0× (`b`, the worst) to 3.0×" in huge and "0.9× (`a`, the worst) to 1.5×" in small
+
+
+def test_reads_from_disk_are_compared_with_the_fastest_configuration(checkout: Path) -> None:
+    engine_rows(checkout, "first", {"a": {"lmdb": 10, "backend": 30}, "b": {"lmdb": 20, "backend": 30}}, "getfirst")
+    engine_rows(checkout, "uncached", {"get": {"lmdb": 5, "lmdb-nordahead": 10, "rocksdb": 80, "backend": 40}}, by="test")
+    engine_rows(checkout, "larger-than-memory", {"full": {"lmdb": 100, "lmdb-nordahead": 1, "backend": 50}}, by="test")
+    replace(checkout / "README.md", "figure: puts", "figure: cold-headline")
+    replace(checkout / "docs/performance.md", "figure: gets", "figure: uncached")
+    assert figures(checkout, "--render").returncode == 0
+    first, disk = (checkout / "README.md").read_text().split("Reads from disk")
+    assert "1.5× (`b`, the worst) to 3.0×" in first and "0.5× (records in a full scan, the worst) to 4.0×" in disk
+    assert "| gets | 40.0 | 5.00 | 10.0 | 80.0 | 0.500× " in (checkout / "docs/performance.md").read_text()
 
 
 def test_picture_follows_the_stored_results(checkout: Path) -> None:

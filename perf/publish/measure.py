@@ -18,9 +18,11 @@ PUBLISHED = ROOT / "perf/published"
 # Matrices that needletail-bench has built in, and the flags that give them realistic keys.
 BUILT_IN = [PICTURED, "replica"]
 BUILT_IN_FLAGS = ["--shape", "kubernetes"]
-# The only measurement that is no matrix.
-PYTHON = "python"
-PYTHON_COMMAND = ".venv-test/bin/python perf/python-reads --records 1000000 --gets 200000 --rounds 5"
+# The measurements that are no matrices, and their commands.
+SCRIPTS = {
+    "python": ".venv-test/bin/python perf/python-reads --records 1000000 --gets 200000 --rounds 5",
+    "duplicates-python": ".venv-test/bin/python perf/python-duplicates --rounds 5",
+}
 REPORT = "docs/latency.html"
 GENERATED = ["perf/results", "README.md", "docs/performance.md", PICTURE, REPORT]
 # Git's pathspec for everything else.
@@ -28,7 +30,7 @@ SOURCES = [".", *(f":!{path}" for path in GENERATED)]
 
 
 def sources() -> list[str]:
-    return sorted([*BUILT_IN, PYTHON, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
+    return sorted([*BUILT_IN, *SCRIPTS, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
 
 
 def run(*command: str | Path, capture: bool = False, directory: Path = ROOT) -> str:
@@ -57,10 +59,10 @@ def newest_etcd() -> Path | None:
 
 
 def definition(name: str, programs: Path) -> str:
-    """The text of a matrix, or the command of the script."""
+    """The text of a matrix, or the command of a script."""
     if name in BUILT_IN:
         return run(programs / "needletail-bench", "matrix", name, "--print", capture=True)
-    return PYTHON_COMMAND if name == PYTHON else (PUBLISHED / f"{name}.yaml").read_text()
+    return SCRIPTS.get(name) or (PUBLISHED / f"{name}.yaml").read_text()
 
 
 def uses_etcd(name: str, programs: Path) -> bool:
@@ -145,15 +147,15 @@ def run_matrix(name: str, programs: Path, etcd: Path | None, out: Path) -> None:
     write(out, [header, *rows])
 
 
-def run_python(programs: Path, out: Path) -> None:
+def run_script(name: str, programs: Path, out: Path) -> None:
     """The module is built from the checkout, whose sources `prepare` has compared with the binaries' commit."""
-    running, before = out.with_name(f"{PYTHON}.running.jsonl"), cpu_seconds()
-    run(*PYTHON_COMMAND.split(), "--out", running)
+    running, before = out.with_name(f"{name}.running.jsonl"), cpu_seconds()
+    run(*SCRIPTS[name].split(), "--out", running)
     header, *rows = read(running)
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     header |= {"schema": 3, "build": "release", "commit": built_commit(programs), "foreign_cpu": foreign_cpu(before),
                "cpu": cpu[1] if cpu else platform.machine(), "cores": os.cpu_count(), "kernel": platform.release()}
-    validate(PYTHON, header, rows)
+    validate(name, header, rows)
     write(out, [header, *rows])
 
 
@@ -177,11 +179,11 @@ def prepare(names: list[str], programs: Path | None, etcd: Path | None) -> Path:
     directory = (programs or ROOT / ".build/release").resolve()
     built = built_commit(directory)
     for name in names:
-        if name != PYTHON:
+        if name not in SCRIPTS:
             check_peers(name, directory, etcd)
-    if PYTHON in names:
+    if scripts := [name for name in names if name in SCRIPTS]:
         if not has_sources_of(built):
-            raise FigureError(f"{PYTHON}: the module is built from the checkout, but the binaries are of other sources: check out {built}")
+            raise FigureError(f"{scripts[0]}: the module is built from the checkout, but the binaries are of other sources: check out {built}")
         run("make", "install-test-wheel")
     return directory
 
@@ -195,8 +197,8 @@ def measure(name: str, programs: Path, etcd: Path | None, again: bool) -> None:
         shutil.rmtree(out.parent)
     out.parent.mkdir(parents=True, exist_ok=True)
     if not out.exists():
-        if name == PYTHON:
-            run_python(programs, out)
+        if name in SCRIPTS:
+            run_script(name, programs, out)
         else:
             run_matrix(name, programs, etcd, out)
     shutil.copyfile(out, RESULTS / out.name)

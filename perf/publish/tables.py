@@ -12,14 +12,18 @@ Cell = Callable[[list[Row]], str]
 SYSTEMS = {
     "backend": "Needletail", "small-pages": "Needletail without huge pages",
     "needletail": "Needletail, native", "needletail-grpc": "Needletail, gRPC",
-    "lmdb": "LMDB", "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "etcd": "etcd {}", "valkey": "Valkey {}",
+    "lmdb": "LMDB", "lmdb-nordahead": "LMDB without read-ahead",
+    "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "etcd": "etcd {}", "valkey": "Valkey {}",
 }
 # The titles of an engine's tests. Other names appear as they are.
 TESTS = {
     "get": "gets", "getfresh": "gets, one transaction each", "multiget": "keys in batches of 16", "scan100": "records in scans of 100",
+    "multiget256": "keys in batches of 256", "scan10k": "records in scans of 10,000", "full": "records in a full scan",
     "load": "random inserts, one sync", "churn": "overwrites with concurrent syncs",
     "commit1": "durable commits of 1 record",
 }
+# The measurements of reads from disk.
+FROM_DISK = ["uncached", "larger-than-memory"]
 CLIENT_BOUND = "† The client was over 90% busy in at least one repetition, so the server may be faster."
 
 
@@ -155,15 +159,40 @@ def ranges() -> str:
                  lambda row: f"range of {row['limit']:,} keys" if row["test"] == "range" else "count", lambda own: f"{latency(own, [50])} ({cpu_time(own)})")
 
 
-def mixed() -> str:
-    def background(own: list[Row]) -> list[Row]:
-        return [one | {"saturated": one["missed_rate"]} for row in own for one in where(row["by_operation"], beside=True)]
+def background(rows: list[Row]) -> list[Row]:
+    return [one | {"saturated": one["missed_rate"]} for row in rows for one in where(row["by_operation"], beside=True)]
 
+
+def disk_per_write(rows: list[Row]) -> str:
+    return f"{digits(middle(rows, 'disk_bytes_per_write') / 1024)} KiB"
+
+
+def mixed() -> str:
     rows = load("mixed")
     return table(rows, [f"{rows[0]['n']:,} keys", *systems(rows).values()], [
         [f"{rows[0]['target_per_s']:,.0f} gets/s: p50, p99", *across(rows, rows, latency)],
         [f"{background(rows)[0]['target_per_s']:,.0f} puts/s: p50, p99", *across(rows, rows, lambda own: latency(background(own)))],
-        ["written to disk per put", *across(rows, rows, lambda own: f"{digits(middle(own, 'disk_bytes_per_write') / 1024)} KiB")]])
+        ["written to disk per put", *across(rows, rows, disk_per_write)]])
+
+
+def kubernetes_writes() -> str:
+    rows = by_load("kubernetes-writes")
+    steady = where(rows, loop="open")
+    title = f"{steady[0]['target_per_s']:,.0f} puts/s"
+    return table(rows, [f"{rows[0]['n']:,} keys", *systems(rows).values()], [
+        *([f"{name}: puts/s (CPU time per put)", *across(rows, group, cost)] for name, group in grouped(where(rows, loop="closed"), load_title).items()),
+        [f"{title}: p50, p99", *across(rows, steady, latency)],
+        [f"{title}: written to disk per put", *across(rows, steady, disk_per_write)]])
+
+
+def cold_ranges() -> str:
+    rows = load("cold-ranges")
+    beside = [row for row in rows if any(one["target_per_s"] for one in background([row]))]
+    alone, ranges = [row for row in rows if row not in beside], background(beside)[0]
+    return table(rows, [f"{rows[0]['n']:,} keys, p50, p99", *systems(rows).values()], [
+        [f"{rows[0]['target_per_s']:,.0f} cached gets/s alone", *across(rows, alone, latency)],
+        [f"the same beside {ranges['target_per_s']:,.0f} cold ranges/s of {ranges['limit']:,} keys", *across(rows, beside, latency)],
+        ["those ranges, p50", *across(rows, beside, lambda own: latency(background(own), [50]))]])
 
 
 def replica() -> str:
@@ -178,27 +207,61 @@ def replica() -> str:
         line(title, group) for title, group in grouped(rows, lambda row: f"{row['reads']} {load_title(row)}").items()))
 
 
-def shape_ratios(label: str, test: str) -> dict[str, float]:
+def shape_ratios(name: str, label: str, test: str) -> dict[str, float]:
     """The speed relative to LMDB's, by shape."""
-    groups = grouped(where(load("shapes"), test=test), lambda row: str(row["shape"]))
+    groups = grouped(where(load(name), test=test), lambda row: f"`{row['shape']}`")
     return {shape: speed(where(group, label=label)) / speed(where(group, label="lmdb")) for shape, group in groups.items()}
 
 
-def shapes() -> str:
-    rows = load("shapes")
-    columns = {test: [shape_ratios(label, test) for label in ("backend", "small-pages")] for test in ("get", "seek", "scan100", "load", "queue")}
-    return table(rows, [f"{rows[0]['n']:,} records, Needletail ÷ LMDB", *columns], (
-        [f"`{shape}`", *(f"{digits(huge[shape])}× ({digits(small[shape])}×)" for huge, small in columns.values())] for shape in columns["get"][0]))
+def shapes(name: str, *tests: str) -> str:
+    rows = load(name)
+    columns = [[shape_ratios(name, label, test) for label in ("backend", "small-pages")] for test in tests]
+    return table(rows, [f"{rows[0]['n']:,} records, Needletail ÷ LMDB", *tests], (
+        [shape, *(f"{digits(huge[shape])}× ({digits(small[shape])}×)" for huge, small in columns)] for shape in columns[0][0]))
+
+
+def fastest(rows: list[Row], engine: str = "") -> list[Row]:
+    """The results of the fastest comparison system, or of the fastest configuration of one."""
+    return max((where(rows, label=label) for label in systems(rows) if label != "backend" and label.startswith(engine)), key=speed)
+
+
+def from_disk(name: str) -> str:
+    rows = load(name)
+    return table(rows, [f"{rows[0]['n']:,} records, per second", *systems(rows).values(), "Needletail ÷ the fastest other (range)"], (
+        [line, *across(rows, group, rate), ratio(where(group, label="backend"), fastest(group))] for line, group in grouped(rows, test_title).items()))
+
+
+def duplicates() -> str:
+    def cell(rows: list[Row], field: str = "ops_per_s") -> str:
+        return f"{digits(middle(where(rows, label='backend'), field) / middle(where(rows, label='py-lmdb'), field))}×"
+
+    rows = load("duplicates-python")
+    columns = grouped(rows, lambda row: f"{row['per_key']:,} per key")
+    return table(rows, [f"{rows[0]['n']:,} values, Needletail ÷ py-lmdb", *columns], [
+        *([f"{test}, per second", *(cell(where(own, test=test)) for own in columns.values())] for test in grouped(rows, lambda row: str(row["test"]))),
+        ["size of the file", *(cell(own, "file_bytes") for own in columns.values())]])
+
+
+def span(ratios: dict[str, float]) -> str:
+    worst = min(ratios, key=lambda case: ratios[case])
+    return f"{ratios[worst]:.1f}× ({worst}, the worst) to {max(ratios.values()):.1f}×"
 
 
 def headline() -> str:
-    def span(label: str) -> str:
-        ratios = shape_ratios(label, "get")
-        worst = min(ratios, key=lambda shape: ratios[shape])
-        return f"{ratios[worst]:.1f}× (`{worst}`, the worst) to {max(ratios.values()):.1f}×"
+    huge, small = (shape_ratios("shapes", label, "get") for label in ("backend", "small-pages"))
+    return (f"On {len(huge)} shapes of keys, warm embedded gets have {span(huge)} LMDB's throughput.\n"
+            f"Without huge pages, as on Debian 12's kernel, they have {span(small)}.")
 
-    return (f"On {len(shape_ratios('backend', 'get'))} shapes of keys, warm embedded gets have {span('backend')} LMDB's throughput.\n"
-            f"Without huge pages, as on Debian 12's kernel, they have {span('small-pages')}.")
+
+def cold_headline() -> str:
+    """Each read from disk is compared with the read-ahead setting of LMDB that suits it best."""
+    disk: dict[str, list[float]] = {}
+    for name in FROM_DISK:
+        for title, group in grouped(load(name), test_title).items():
+            disk.setdefault(title, []).append(speed(where(group, label="backend")) / speed(fastest(group, "lmdb")))
+    worst = {title: min(ratios) for title, ratios in disk.items()}
+    return (f"A new process's first gets have {span(shape_ratios('first', 'backend', 'getfirst'))}.\n"
+            f"Reads from disk have {span(worst)}.")
 
 
 def thresholds() -> str:
@@ -209,9 +272,11 @@ def thresholds() -> str:
 
 
 FIGURES: dict[str, Callable[[], str]] = {
-    "latency": lambda: conditions(load(PICTURED)), "headline": headline, "shapes": shapes, "machine": lambda: origin(load(PICTURED)[0]["header"]),
+    "latency": lambda: conditions(load(PICTURED)), "headline": headline, "cold-headline": cold_headline, "machine": lambda: origin(load(PICTURED)[0]["header"]),
     **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
-    **{name: partial(engines, name) for name in ("engine", "engine-writes")},
-    "python": partial(engines, "python", "py-lmdb"), "thresholds": thresholds,
+    "kubernetes-writes": kubernetes_writes, "cold-ranges": cold_ranges,
+    "shapes": partial(shapes, "shapes", "get", "seek", "scan100", "load", "queue"), "first": partial(shapes, "first", "getfirst", "getseq"),
+    **{name: partial(engines, name) for name in ("engine", "engine-writes")}, **{name: partial(from_disk, name) for name in FROM_DISK},
+    "python": partial(engines, "python", "py-lmdb"), "duplicates": duplicates, "thresholds": thresholds,
 }
