@@ -105,6 +105,15 @@ def test_cold_server_reads_from_disk(bench: Bench) -> None:
     assert all(0 < row["rss_anonymous_bytes"] < row["rss_bytes"] for row in (cold, warm))
 
 
+@pytest.mark.usefixtures("cgroups", "disk")
+def test_loads_under_a_memory_limit_do_not_repeat_their_keys(bench: Bench) -> None:
+    """A third of the values fit in memory, and so would all that one load reads."""
+    run = bench.server(f"--with 'quiet=needletail --experimental-scrub-rate=0' --memory {LIMIT} --n 9k --value-size 64KiB "
+                       "--tests get --loads 1x1,2x1 --rates 200 --seconds 0.5")
+    assert len(run.rows) == 2
+    assert all(row["disk_bytes_read_per_op"] > 16 << 10 for row in run.rows), run.values("requests", "disk_bytes_read_per_op")
+
+
 @pytest.mark.usefixtures("cgroups")
 def test_server_runs_in_a_cgroup(bench: Bench) -> None:
     pid = bench.directory / "pid"

@@ -14,6 +14,8 @@ final class ServerSuite {
   private let percentiles: [Metric]
   /// Measurements that a target's write limit shortened or prevented, by the target's label.
   private var limited: [String: Int] = [:]
+  /// The number of attempts so far, by the server's label.
+  private var attempts: [String: Int] = [:]
   var output: Output { session.output }
   var pace: RunEstimate { session.pace }
 
@@ -71,10 +73,18 @@ final class ServerSuite {
         isPossible: { self.admits(load, self.server(setup)) },
         attempt: { [self] repetition in
           if let limit = load.latencyLimit { return try search(load, limit, server(setup), repetition) }
-          return attempt(try driver.measure(server(setup), load, seed: UInt64(repetition)), load, server(setup))
+          let seed = seed(setup, repetition)
+          return attempt(try driver.measure(server(setup), load, seed: seed), load, server(setup))
         })
     }
     return Step(title: load.name, repetitions: load.repetitions, trials: trials)
+  }
+
+  /// Under a memory limit, each attempt requests other keys. It would otherwise find those of an earlier one cached.
+  private func seed(_ setup: Setup<ServerName>, _ repetition: Int) -> UInt64 {
+    guard setup.server.memory != nil else { return UInt64(repetition) }
+    attempts[setup.label, default: 0] += 1
+    return UInt64(attempts[setup.label, default: 0]) << 16
   }
 
   private func server(_ setup: Setup<ServerName>) -> any MeasuredServer {
