@@ -186,13 +186,17 @@ def kubernetes_writes() -> str:
 
 
 def cold_ranges() -> str:
+    def disk_per_range(own: list[Row]) -> str:
+        return f"{digits(sum(row['disk_bytes_read'] for row in own) / sum(one['requests'] for one in background(own)) / 2**20)} MiB"
+
     rows = load("cold-ranges")
     beside = [row for row in rows if any(one["target_per_s"] for one in background([row]))]
     alone, ranges = [row for row in rows if row not in beside], background(beside)[0]
     return table(rows, [f"{rows[0]['n']:,} keys, p50, p99", *systems(rows).values()], [
         [f"{rows[0]['target_per_s']:,.0f} cached gets/s alone", *across(rows, alone, latency)],
         [f"the same beside {ranges['target_per_s']:,.0f} cold ranges/s of {ranges['limit']:,} keys", *across(rows, beside, latency)],
-        ["those ranges, p50", *across(rows, beside, lambda own: latency(background(own), [50]))]])
+        ["those ranges, p50", *across(rows, beside, lambda own: latency(background(own), [50]))],
+        ["read from disk per range", *across(rows, beside, disk_per_range)]])
 
 
 def replica() -> str:
