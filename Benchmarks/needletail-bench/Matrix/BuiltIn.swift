@@ -5,7 +5,7 @@ enum BuiltIn {
     ("read-path", readPath), ("reactors", reactors), ("write-path", writePath), ("engine", engine), ("smoke", smoke),
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
     ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
-    ("replica", replica), ("local", local), ("shapes", shapes), ("cold", cold),
+    ("replica", replica), ("local", local), ("idle-readers", idleReaders), ("shapes", shapes), ("cold", cold),
   ]
 
   private static let readPath = """
@@ -291,6 +291,21 @@ enum BuiltIn {
     loads:
       - {loop: closed, connections: 1}
     repetitions: 5
+
+    """
+
+  private static let idleReaders = """
+    name: idle-readers
+    question: What do 64 nearly idle local readers cost a replica that applies writes?
+    records: {n: 100000, shape: pods}
+    configurations:                   # compare the replica's CPU time, and the latency of the puts
+      unshared: {server: needletail, replicas: 1, reads: serializable}
+      shared:   {server: needletail-local}
+    test: get
+    loads:
+      - {loop: open, rates: 64, connections: 64, client-threads: 64, beside: [{test: put, rate: 5000}]}
+    repetitions: 5
+    seconds: 2
 
     """
 
