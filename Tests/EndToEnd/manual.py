@@ -38,7 +38,7 @@ EXPECTED_OUTPUT = {
     "docs/operate/recovery.md": ("greeting\nhello\n", 2),
     "docs/operate/replica.md": ("greeting\nhello\n", 3),
     # The line of `alarm disarm` shows that the alarm was raised.
-    "docs/operate/troubleshooting.md": ("alarm:NOSPACE \nOK\ngreeting\nhello\n", 1),
+    "docs/operate/troubleshooting.md": ("alarm:NOSPACE \nOK\n1\n", 1),
     "docs/operate/tuning.md": ("etcd_server_quota_backend_bytes 51539607552\n", 1),
     "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 2),
 }
