@@ -18,12 +18,16 @@ extension Trait where Self == ConditionTrait {
   }
 }
 
-private func withStore<Value>(_ body: (FilePageStore) throws -> Value) throws -> Value {
+/// A file larger than `fitting` counts as larger than memory.
+private func withStore<Value>(fitting: UInt64? = nil, _ body: (FilePageStore) throws -> Value) throws -> Value {
   let directory = try TemporaryDirectory()
   var options = DatabaseOptions()
   options.reservation = 1 << 30
   let store = try FilePageStore.open(directory.file("folios"), as: .writer, options, hugePages: .always)
   defer { store.close() }
+  let normal = MemoryLimit.large.load(ordering: .relaxed)
+  MemoryLimit.large.store(fitting ?? normal, ordering: .relaxed)
+  defer { MemoryLimit.large.store(normal, ordering: .relaxed) }
   return try body(store)
 }
 
@@ -117,10 +121,24 @@ struct FolioTests {
     }
   }
 
+  @Test(.needsExt4) func newSpaceIsPaddedToHugePagesOnlyWhileItFitsInMemory() throws {
+    try withStore(fitting: 3 << 20) { store in
+      try store.grow(to: 4 * folio)
+      let seekHole: Int32 = 4
+      try [UInt8](repeating: 7, count: pageSize).withUnsafeBytes { page in
+        try store.publish([PageRun(offset: folio, bytes: page)])
+        #expect(lseek(store.descriptor, 0, seekHole) == 2 * folio)
+        try store.publish([PageRun(offset: 3 * folio, bytes: page)])
+        #expect(lseek(store.descriptor, 0, seekHole) == 3 * folio + 64 << 10)
+      }
+    }
+  }
+
   /// Random runs of random lengths, syncs and growth, against the same bytes in memory.
-  @Test(arguments: seeds(4)) func writtenPagesReadBackIdenticallyFromTheMappingAndTheFile(seed: UInt64) throws {
+  @Test(arguments: seeds(4), [nil, 5 << 20] as [UInt64?])
+  func writtenPagesReadBackIdenticallyFromTheMappingAndTheFile(seed: UInt64, fitting: UInt64?) throws {
     var rng = SeededGenerator(seed)
-    try withStore { store in
+    try withStore(fitting: fitting) { store in
       var model = [UInt8](repeating: 0, count: 4 << 20)
       try store.grow(to: UInt64(model.count))
       var bytes = [UInt8](repeating: 0, count: 64 * pageSize)

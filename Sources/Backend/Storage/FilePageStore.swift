@@ -44,9 +44,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
 
   let fileSystem: FileSystem
   let hugePages: HugePages
-  /// Writes to new space are padded to a multiple of this size, which divides `FileMapping.alignment`.
-  private var folio: Int { hugePages.areRequested ? FileMapping.alignment : Self.smallFolio }
-  private static let smallFolio = 64 << 10
+  private static let smallFolio: UInt64 = 64 << 10
   /// Nil on tmpfs, which has no disk.
   let cache: PageCache?
   /// `filled`: the file up to this offset has been written in large folios, or existed when it was opened.
@@ -244,7 +242,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       let offset = group[0].offset
       if end > filled {
         defer { filled = extent.withLock { $0.filled } }
-        if try writeFresh(group, offset, end) { return hugePages.areRequested ? dirty.fill(number) : () }
+        if try writeFresh(group, offset, end) { return folio(at: offset) == DirtyFolios.size ? dirty.fill(number) : () }
       }
       guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size else {
         return try writeAll(group, at: offset)
@@ -281,18 +279,28 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   /// next batch reads again.
   private static let cachedRunsMax = 16
 
-  /// Calls `body` with the contiguous runs that begin in one large folio, so that a call can fill one.
+  /// Writes to new space are padded to a multiple of this size, which divides `FileMapping.alignment`.
+  ///
+  /// The part of the file that exceeds the memory gets no huge pages. One key that is read often would keep 2 MiB of
+  /// other keys in the cache, at the expense of the pages that requests need.
+  private func folio(at offset: UInt64) -> UInt64 {
+    let huge = UInt64(FileMapping.alignment)
+    return hugePages.areRequested && !MemoryLimit.isExceeded(by: offset / huge * huge) ? huge : Self.smallFolio
+  }
+
+  /// Calls `body` with the contiguous runs that begin in one folio, so that a call can fill one, and with the number of
+  /// their region of 2 MiB.
   private func forEachFolio(
     _ runs: [PageRun], _ body: (Int, UnsafeBufferPointer<PageRun>, UInt64) throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
     // A long call would create a large folio even without padding.
-    let folio = hugePages.setting == .never ? Self.smallFolio : FileMapping.alignment
+    let limitsCalls = hugePages.areRequested || hugePages.setting == .never
     try runs.withUnsafeBufferPointer { (runs) throws(DatabaseError) in
       var i = 0
       while i < runs.count {
         let first = i
-        let number = runs[i].offset >> folio.trailingZeroBitCount
-        let folioEnd = (number + 1) * UInt64(folio)
+        let number = runs[i].offset / DirtyFolios.size
+        let folioEnd = (runs[i].offset | ((limitsCalls ? folio(at: runs[i].offset) : DirtyFolios.size) - 1)) + 1
         var end = runs[i].offset
         while i < runs.count, runs[i].offset == end, end < folioEnd, i - first < Self.vectorsMax - 2 {
           end += UInt64(runs[i].bytes.count)
@@ -315,12 +323,12 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     let result: Result<Bool, DatabaseError> = extent.withLock { extent in
       guard extent.filled < min(end, extent.size) else { return .success(false) }
       do throws(DatabaseError) {
-        while extent.filled + UInt64(folio) <= offset, let zeros = Self.zeros {
-          let next = min((extent.filled / UInt64(folio) + 1) * UInt64(folio), extent.size)
+        while extent.filled + folio(at: extent.filled) <= offset, let zeros = Self.zeros {
+          let next = min((extent.filled | (folio(at: extent.filled) - 1)) + 1, extent.size)
           try write([iovec(zeros, next - extent.filled)], at: extent.filled)
           extent.filled = next
         }
-        let folioEnd = min((end + UInt64(folio) - 1) / UInt64(folio) * UInt64(folio), extent.size)
+        let folioEnd = min(((end - 1) | (folio(at: offset) - 1)) + 1, extent.size)
         var vectors: [iovec] = []
         vectors.reserveCapacity(runs.count + 2)
         if offset > extent.filled, let zeros = Self.zeros { vectors.append(iovec(zeros, offset - extent.filled)) }
