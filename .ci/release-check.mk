@@ -51,10 +51,10 @@ build-asan: deps
 sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
 
 # The default quarantine of 256 MiB would fail the tests that bound resident memory. The simulator's two long tests would approach
-# a process's time limit, and its fifty seeds run the same code.
+# a process's time limit, and its fifty seeds run the same code. The sanitizer aborts if a thread starts at the limit of `ulimit -d`.
 sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
-	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads'
+	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads|/noBenchmarkThreadRunsUnlessAllCanStart'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 
 sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread sanitizer
