@@ -35,6 +35,9 @@ extension StoreState {
 }
 
 extension Store {
+  /// Also true after a compaction to revision 0.
+  package func wasCompacted(_ view: SnapshotView) throws(MVCCError) -> Bool { try state(view).wasCompacted() }
+
   @inline(__always)
   func state(_ view: SnapshotView, _ budget: ReadBudget = .unlimited) -> StoreState {
     StoreState(

@@ -18,19 +18,23 @@ extension StoreWriter {
     _ batch: WriteBatch, to wanted: Int64, term: UInt64, into out: inout OutBuffer
   ) throws(MVCCError) {
     try alarms.check(needsSpace: false)
-    if wanted == 0, compacted == 0, try !state(batch).meta.wasCompactedToZero() {
-      try MetaName.withCompactedToZero { (name) throws(MVCCError) in
-        try put(batch, store.meta, name, UnsafeRawBufferPointer(start: nil, count: 0))
-      }
-    } else {
-      guard wanted > Int64(clamping: compacted) else { throw .compacted }
-    }
+    let isAccepted = if wanted == 0 { try compactToZero(batch) } else { wanted > Int64(clamping: compacted) }
+    guard isAccepted else { throw .compacted }
     guard wanted <= Int64(clamping: revision) else { throw .futureRevision }
     compacted = UInt64(wanted)
     // etcd reads the response's revision with a range, and counts it.
     counts.ranges &+= 1
     let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(store.header.write(start, revision: revision, term: term) - start)
+  }
+
+  /// Records a compaction to revision 0, which removes nothing. False if the store has been compacted before.
+  func compactToZero(_ batch: WriteBatch) throws(MVCCError) -> Bool {
+    guard try !state(batch).wasCompacted() else { return false }
+    try MetaName.withCompactedToZero { (name) throws(MVCCError) in
+      try put(batch, store.meta, name, UnsafeRawBufferPointer(start: nil, count: 0))
+    }
+    return true
   }
 
   /// Examines up to `rowsMax` rows and removes the history that the last compaction made unreachable. Returns the bytes

@@ -228,8 +228,10 @@ package final class Applier {
 
   /// The revisions of the published store.
   package func replicaPosition() throws(MVCCError) -> ReplicaPosition {
-    try reading {
-      ReplicaPosition(applied: $0.word(StoreWord.appliedIndex), compacted: $0.word(StoreWord.compactedRevision))
+    try reading { (view) throws(MVCCError) in
+      ReplicaPosition(
+        applied: view.word(StoreWord.appliedIndex), compacted: view.word(StoreWord.compactedRevision),
+        wasCompacted: try store.wasCompacted(view))
     }
   }
 

@@ -9,7 +9,7 @@ extension ReplicaEntry {
     switch kind {
     case .revision: try writer.replicate(batch, rest)
     case .comparison: try writer.compare(batch, with: rest)
-    case .compaction: writer.followCompaction(to: rest.loadUnaligned(as: UInt64.self))
+    case .compaction: try writer.followCompaction(batch, to: rest.loadUnaligned(as: UInt64.self))
     }
     return kind
   }

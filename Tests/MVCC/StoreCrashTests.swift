@@ -28,7 +28,7 @@ import Testing
     switch random.below(10) {
     case 0: try Fixture.delete([key], [], false)(writer, batch, &out)
     case 1: try Fixture.delete([key], [key + 4], false)(writer, batch, &out)
-    case 2: writer.followCompaction(to: writer.revision)
+    case 2: try writer.followCompaction(batch, to: writer.revision)
     default: try Fixture.put([key], random.bytes(random.below(9000)), 0, false, false, false)(writer, batch, &out)
     }
     try batch.spillIfNeeded()

@@ -59,7 +59,10 @@ extension StoreWriter {
   }
 
   /// Follows a compaction of the upstream.
-  package func followCompaction(to wanted: UInt64) { compacted = max(compacted, min(wanted, revision)) }
+  package func followCompaction(_ batch: WriteBatch, to wanted: UInt64) throws(MVCCError) {
+    if wanted == 0 { _ = try compactToZero(batch) }
+    compacted = max(compacted, min(wanted, revision))
+  }
 
   /// The compacted revision of a base copy. A store at its first revision has no history to lack.
   package static func compactedRevision(ofBaseCopy revision: UInt64) -> UInt64 {

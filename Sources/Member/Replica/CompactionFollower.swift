@@ -12,6 +12,9 @@ struct CompactionFollower {
   /// The upstream's compacted revision, as far as it is known.
   private var wanted: UInt64
   private(set) var call: UpstreamCall?
+  private var wantsZero = false
+  /// As of the latest commit, if there has been one since this follower was created.
+  private(set) var wasCompacted = false
   /// A read has found a compaction, and the watch is not sent yet.
   private var needsWatch = false
   private(set) var due_ns: UInt64
@@ -24,7 +27,13 @@ struct CompactionFollower {
 
   mutating func want(_ revision: UInt64) { wanted = max(wanted, revision) }
 
-  mutating func published(_ compacted: UInt64) { applied = compacted }
+  /// A compaction to revision 0 removes nothing, so only its response reveals it. Transactions reject a negative revision
+  /// from then on.
+  mutating func wantZero() { wantsZero = true }
+
+  mutating func published(_ position: ReplicaPosition) {
+    (applied, wasCompacted) = (position.compacted, position.wasCompacted)
+  }
 
   /// Starts the next check, and abandons one that is still running.
   mutating func checkIfDue(on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects) {
@@ -57,6 +66,7 @@ struct CompactionFollower {
 
   /// Compacts the store once it has reached the upstream's compacted revision. `index` is the last revision handed.
   mutating func flush(index: UInt64, _ effects: inout ReplicaEffects) {
+    if exchange(&wantsZero, with: false) { effects.append(.apply([ReplicaEntry(compactingTo: 0, index: index)])) }
     guard wanted > handed, wanted <= index else { return }
     handed = wanted
     effects.append(.apply([ReplicaEntry(compactingTo: wanted, index: index)]))

@@ -105,7 +105,10 @@ struct ForwardedCalls {
   }
 
   mutating func release(at position: ReplicaPosition, _ effects: inout ReplicaEffects) {
-    release(nil, &effects) { $0.position.applied <= position.applied && $0.position.compacted <= position.compacted }
+    release(nil, &effects) {
+      $0.position.applied <= position.applied && $0.position.compacted <= position.compacted
+        && (position.wasCompacted || !$0.position.wasCompacted)
+    }
   }
 
   /// The writes were executed, so their clients must not take the error to mean the opposite.

@@ -154,7 +154,8 @@ extension ReplicaCore {
     var position = ReplicaPosition(applied: UInt64(header.revision), compacted: 0)
     if request.rpc == .compact, let compacted = request.body.withUnsafeBytes({ try? CompactionRequest($0) }) {
       position.compacted = UInt64(clamping: compacted.revision)
-      compaction.want(position.compacted)
+      position.wasCompacted = position.compacted == 0
+      if position.wasCompacted { compaction.wantZero() } else { compaction.want(position.compacted) }
     }
     if position.applied > probes.confirmed { probes.want() }
     forwarded.hold(body, to: request, until: position, &effects)

@@ -95,7 +95,7 @@ package struct ReplicaCore {
     case .readsWanted(let ticket): probes.want(forReads: ticket)
     case .applied(let position):
       replication.published(position.applied)
-      compaction.published(position.compacted)
+      compaction.published(position)
     case .checkpointed(let revision): checkpointed = max(checkpointed, revision)
     case .diverged(let why):
       replication.diverged(why: why, &effects)
@@ -200,7 +200,8 @@ package struct ReplicaCore {
 
   /// The view comes first, because the reads that a grant resumes must find the replica serving.
   private mutating func publish() {
-    var position = ReplicaPosition(applied: replication.backlog.applied, compacted: compaction.applied)
+    var position = ReplicaPosition(
+      applied: replication.backlog.applied, compacted: compaction.applied, wasCompacted: compaction.wasCompacted)
     let through = mutant(.replicaGrantsAtProbe) ? .max : position.applied
     if isWaitingToServe {
       // Renewals and serializable reads need not wait for the comparison.

@@ -52,6 +52,8 @@ package struct ReplicaPosition: Equatable, Sendable {
   /// 0 before the first base copy.
   package var applied: UInt64
   package var compacted: UInt64
+  /// Also true after a compaction to revision 0.
+  package var wasCompacted = false
 }
 
 package enum ReplicaEvent: Sendable {

@@ -138,6 +138,16 @@ def test_killed_replica_resumes_without_a_copy(testbed: ReplicaTestbed, etcd: No
     assert replica.log().count("installed a base copy") == 1
 
 
+def test_compaction_to_revision_0_is_followed(testbed: ReplicaTestbed, etcd: Node) -> None:
+    """It removes nothing, but etcd then rejects a transaction that reads at a negative revision."""
+    replica = testbed.replica(etcd.port)
+    negative = {"success": [{"request_range": {"key": KEY, "revision": -1}}]}
+    assert not replica.call("kv/txn", negative).error
+    assert not replica.call("kv/compaction", {"revision": 0}).error
+    for node in (replica, etcd):
+        assert "compacted" in node.call("kv/txn", negative).error
+
+
 def test_upstream_compacts_beyond_the_replica(testbed: ReplicaTestbed, etcd: Node) -> None:
     fill(etcd, b"/seed/", 300, b"x" * 2000)
     replica = testbed.replica(etcd.port)
