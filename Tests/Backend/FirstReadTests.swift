@@ -71,7 +71,7 @@ struct FirstReadTests {
     }
   }
 
-  @Test(arguments: Damage.allCases, seeds(1))
+  @Test(arguments: Damage.allCases, seeds(1) + [695_380_971])
   func everyReadDetectsWhatADiskCanDoAsTheTestsOfEachEntryWould(damage: Damage, seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let victim = patient.copy()
@@ -85,7 +85,13 @@ struct FirstReadTests {
       var cursor = view.cursor()
       try cursor.seek(key)
     }
-    #expect(ofSeeks == expected)
+    // An old leaf can agree with its parent if one of its fences is in a higher branch. A seek then goes on to the next.
+    let ofCheckedSeeks = try errors(victim, .entries) { view, key in
+      var cursor = view.cursor()
+      _ = try cursor.seekChecked(key)
+    }
+    #expect(ofSeeks == ofCheckedSeeks)
+    #expect(zip(expected, ofSeeks).allSatisfy { $0 == nil || $0 == $1 })
   }
 
   @Test func aForgedLeafThatAReaderHasAcceptedIsStillRejectedByEverythingElse() throws {
