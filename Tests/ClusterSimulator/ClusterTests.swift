@@ -47,6 +47,11 @@ import Testing
     #expect(SimulationReport.run(seed: 242_462_743, settings: settings).failure == nil)
   }
 
+  /// With this seed, a watcher is attached to a learner that is no longer in the cluster when the faults end.
+  @Test func aWatcherCatchesUpAfterItsMemberHasLeftTheCluster() {
+    #expect(SimulationReport.run(seed: 2_125_563_286).failure == nil)
+  }
+
   /// For `make quick`.
   @Test(arguments: [1, 2] as [UInt64]) func aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds(seed: UInt64)
   {

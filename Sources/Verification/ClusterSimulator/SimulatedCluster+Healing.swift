@@ -90,7 +90,7 @@ extension SimulatedCluster {
       return "\(waiting) does not serve"
     }
     if let watcher = watchers.firstIndex(where: { $0.position + 20 <= oracle.revision }) {
-      return "watcher \(watcher) has not caught up"
+      return "watcher \(watcher) has not caught up on \(attachedMember(watcher)?.description ?? "any member")"
     }
     guard !activeClients.isEmpty else { return nil }
     if let voter = unprovenVoters.first {

@@ -14,7 +14,7 @@ extension SimulatedCluster {
   func watch(_ number: Int) throws {
     guard phase != .quiet else { return }
     queue.add(.watch(number), after: random.between(5_000_000...40_000_000))
-    if attachedMember(number) == nil || random.chance(perMille: 20) { detach(number) }
+    if attachedMember(number).map(isAbandoned) ?? true || random.chance(perMille: 20) { detach(number) }
     guard let member = attachedMember(number) ?? pickMember(&random), member.isAwake else { return }
     try guarded(member) { process in
       if watchers[number].attachment == nil { attach(number, to: member, process) }
@@ -39,12 +39,18 @@ extension SimulatedCluster {
 
   // MARK: Streams
 
-  private func attachedMember(_ number: Int) -> SimulatedMember? {
+  func attachedMember(_ number: Int) -> SimulatedMember? {
     guard disaster == nil, let (id, life, _) = watchers[number].attachment, member(id).life == life, member(id).isAwake
     else {
       return nil
     }
     return member(id)
+  }
+
+  /// A member with another history keeps running outside the cluster, and gets no more events. Ending the faults
+  /// includes that its clients leave it.
+  private func isAbandoned(_ member: SimulatedMember) -> Bool {
+    phase == .healing && !invariants.membership.everybody.contains(member.id)
   }
 
   private func attach(_ number: Int, to member: SimulatedMember, _ process: SimulatedProcess) {
