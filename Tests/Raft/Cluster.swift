@@ -402,16 +402,19 @@ final class Cluster {
     throw Violation("no progress after healing: " + members.map(Self.summary).joined(separator: "; "))
   }
 
-  /// The one unrecoverable case: the leader of two voters has removed itself, and has committed and applied that, but
-  /// the other voter does not know yet. That voter needs a vote that the removed one denies, because its log is longer.
-  /// docs/internals/raft.md warns of this.
-  private var isStuckByRemoval: Bool {
-    members.contains { removed in
-      removed.raft?.config.voters.contains(removed.id) == false
-        && members.contains { other in
-          guard let voters = other.raft?.config.voters else { return false }
-          return [voters.incoming, voters.outgoing].contains { $0.count <= 2 && $0.contains(removed.id) }
-        }
+  /// The one unrecoverable case, which docs/internals/raft.md warns of: a change has left less than a majority of the
+  /// old voters, and a remaining voter does not know that it is committed. That voter needs votes that the former
+  /// voters deny, because their logs are longer.
+  var isStuckByRemoval: Bool {
+    up.contains { remaining in
+      guard let voters = remaining.raft?.config.voters else { return false }
+      // A member that has yet to learn of its promotion is no former voter.
+      let former = up.filter {
+        $0.applied.index > remaining.applied.index && $0.raft?.config.voters.contains($0.id) == false
+      }
+      return [voters.incoming, voters.outgoing].contains { old in
+        old.count > 0 && old.count - former.count { old.contains($0.id) } <= old.count / 2
+      }
     }
   }
 

@@ -25,6 +25,14 @@ import Testing
     print("clusters: \(all.count) seeds, \(applied) entries applied, \(reads) reads")
   }
 
+  /// With this seed, a joint change makes learners of two of three voters, and the third misses its commit.
+  @Test func demotingMostVotersAtOnceCanStopElectionsButKeepsTheLogsConsistent() throws {
+    let cluster = try Cluster(seed: 3_261_863_471)
+    try cluster.run(steps: 2000)
+    #expect(cluster.isStuckByRemoval)
+    #expect(!cluster.up.contains { $0.raft?.role == .leader })
+  }
+
   @Test func clustersRunWithTheSameSeedApplyTheSameEntries() throws {
     for seed in seeds(10).prefix(10) {
       let runs = try (0..<2).map { _ in
