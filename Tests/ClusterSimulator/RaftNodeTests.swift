@@ -62,6 +62,26 @@ import Testing
       .contains { $0.type == .voteResponse && !$0.reject }
   }
 
+  /// While a WAL write is in flight, neither the term file nor the WAL records a new term.
+  @Test func aCandidateWithAStalledDiskDoesNotLeadInATermThatACrashWouldErase() throws {
+    let disk = SimulatedLogDevice()
+    let node = try start(disk)
+    try follow(node, term: 5)
+    let entries = [Entry(term: 5, index: 11)]
+    try node.step(Message(.append, to: 1, from: 2, term: 5, logTerm: 5, index: 10, entries: entries))
+    try node.work()
+    try node.campaign()
+    try node.work()
+    for voter: NodeID in [2, 3] { try node.step(Message(.voteResponse, to: 1, from: voter, term: 6)) }
+    try node.work()
+    #expect(try open(disk.crashImage { _ in false }).entries.hardState.term == 5)
+    #expect(!node.leads(6) && !node.output.messages.contains { $0.type == .append })
+
+    try answers(node, to: Message(.voteResponse, to: 1, from: 2, term: 6))
+    #expect(try open(disk.crashImage { _ in false }).entries.hardState.term == 6)
+    #expect(node.leads(6))
+  }
+
   /// A crash right after the acknowledgement must not revert the change.
   @Test(arguments: [CommandTag.alarm, .noSpace, .configChange])
   func membershipAndAlarmEntriesAreAppliedOnlyAfterTheirCommitIndexIsOnDisk(tag: CommandTag) throws {

@@ -79,6 +79,16 @@ import Testing
     #expect(candidate.role == .candidate)
   }
 
+  @Test func aCandidateLeadsOnlyOnceItsOwnVoteIsDurable() throws {
+    var (raft, _) = try makeRaft { $0.asyncStorageWrites = true }
+    try raft.campaign()
+    let ownVote = try #require(try raft.ready().messages.flatMap(\.responses).first)
+    for voter: NodeID in [2, 3] { try raft.step(Message(.voteResponse, to: 1, from: voter, term: 1)) }
+    #expect(raft.role == .candidate)
+    try raft.step(fromStorage: ownVote)
+    #expect(raft.role == .leader)
+  }
+
   @Test func aPreVoteRequestChangesNeitherTheTermNorTheVote() throws {
     var (raft, storage) = try makeRaft(term: 3) { $0.preVote = true }
     try raft.step(Message(.preVote, to: 1, from: 2, term: 9))

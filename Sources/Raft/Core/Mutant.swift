@@ -11,6 +11,7 @@ package enum Mutant: String, CaseIterable, Sendable {
   case timerResetByDeniedVote
   case timerResetByStaleAppend
   case answersBeforeDurable
+  case leadsBeforeOwnVote
   case voteKeptAcrossTerms
   case truncatesMatchingPrefix
   case commitsLeaderCommit

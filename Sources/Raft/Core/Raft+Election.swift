@@ -132,6 +132,9 @@ extension Raft {
     switch tally.result {
     case .won where role == .preCandidate: campaign(.election)
     case .won:
+      // The others can form a quorum before this member's term and vote are durable. If it led now and crashed, it
+      // could win the same term again, and append other entries at the same indexes.
+      guard tracker.hasVoted(id) || mutant(.leadsBeforeOwnVote) else { return }
       becomeLeader()
       broadcastAppend()
     case .lost: becomeFollower(term: term, leader: Node.none)

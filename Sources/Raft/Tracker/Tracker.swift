@@ -58,9 +58,10 @@ package struct Tracker: Equatable, Sendable {
 
   /// Only a member's first vote counts.
   mutating func recordVote(_ id: NodeID, granted: Bool) {
-    if votes.contains(where: { $0.id == id }) { return }
-    votes.append((id, granted))
+    if !hasVoted(id) { votes.append((id, granted)) }
   }
+
+  func hasVoted(_ id: NodeID) -> Bool { votes.contains { $0.id == id } }
 
   func tally() -> (granted: Int, rejected: Int, result: VoteResult) {
     var granted = 0
