@@ -265,7 +265,7 @@ def cold_headline() -> str:
             disk.setdefault(title, []).append(speed(where(group, label="backend")) / speed(fastest(group, "lmdb")))
     worst = {title: min(ratios) for title, ratios in disk.items()}
     return (f"A new process's first gets have {span(shape_ratios('first', 'backend', 'getfirst'))}.\n"
-            f"Reads from disk have {span(worst)}.")
+            f"Reads from disk have {span(worst)}, against LMDB's better read-ahead setting.")
 
 
 def thresholds() -> str:
