@@ -153,12 +153,15 @@ soak-replica: ## Check a replica's long histories for linearizability, and compa
 	$(call against-etcd,differential) --requests 100000 --replica
 	$(call against-etcd,differential) --requests 100000 --replica --peer pip
 
+# The range queue's tests control the server's clock, which the shipping build does not allow.
 soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
 soak-end-to-end: deps-kubernetes build-bench lib ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
 	$(call against-etcd,abuse) --seconds 10
 	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
 	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done
-	$(END_TO_END) -m soak --ignore=Tests/EndToEnd/test_local_reads.py --capture=no --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+	$(END_TO_END) -m soak --ignore=Tests/EndToEnd/test_local_reads.py --ignore=Tests/EndToEnd/test_range_queue.py --capture=no \
+	  --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+	$(END_TO_END) -m soak --scripts=test_range_queue --capture=no --programs=$(PRODUCTS) --tools=$(TESTED)
 
 soak-python: install-test-wheel ## Run the tests of programs that use py-lmdb against the Python module
 	PYTHONPATH=$(CURDIR)/.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_applications.py
