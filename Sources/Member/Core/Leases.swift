@@ -5,6 +5,7 @@
 // time are served before the revocation.
 import NeedletailMVCC
 import NeedletailMessages
+import NeedletailRaft
 
 struct Leases {
   private struct Waiter {
@@ -38,6 +39,8 @@ struct Leases {
   private var authorizing: [UInt64] = []
   var listings = LeaseListings()
   private var expiry = Expiry.idle(until_ns: 0)
+  /// Expired leases whose revocation is proposed in the next turn.
+  private var expired: [Int64] = []
   private var checkpointDue_ns: UInt64
   /// Leases that the checkpoint in progress has not reached.
   private var uncheckpointed: [Int64] = []
@@ -54,6 +57,7 @@ struct Leases {
   var isIdle: Bool { waiting.isEmpty && authorizing.isEmpty && listings.isEmpty }
   /// Without leases and requests, a turn has nothing to do here.
   var isUnused: Bool { isIdle && table.count == 0 }
+  var hasExpired: Bool { !expired.isEmpty }
   var hasWaiting: Bool { !waiting.isEmpty || !listings.isEmpty }
   /// A new request need not wait for an earlier request or an unapplied entry.
   var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
@@ -77,7 +81,7 @@ struct Leases {
   mutating func restart(with loaded: LeaseTable? = nil, now_ns: UInt64) {
     if let loaded { (table, unsettled, listings.lastChange) = (loaded, [:], 0) }
     table.restart(from_ns: now_ns + options.leases.grace_ms * 1_000_000)
-    (expiry, uncheckpointed) = (.idle(until_ns: 0), [])
+    (expiry, expired, uncheckpointed) = (.idle(until_ns: 0), [], [])
   }
 
   /// Requests must see the grants and revocations among these entries. With other voters, the ReadIndex round of a
@@ -94,7 +98,9 @@ struct Leases {
     for event in events {
       switch event.kind {
       case .granted: table.grant(event.id, ttl: event.number, now_ns: now_ns)
-      case .revoked: table.revoked(event.id)
+      case .revoked:
+        table.revoked(event.id)
+        if hasExpired { expired.removeAll { $0 == event.id } }
       case .checkpointed:
         table.checkpointed(event.id, remaining: event.number)
         if event.number > 0 { nextPart_ns = 0 }
@@ -203,21 +209,37 @@ struct Leases {
     expiry = .confirming(round: mutant(.revokesUnconfirmed) ? 0 : round, since_ns: now_ns)
   }
 
-  /// The leases to revoke. From here on they cannot be renewed.
-  mutating func takeExpired(round granted: UInt64, now_ns: UInt64) -> [Int64] {
-    guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return [] }
+  /// Selects the leases to revoke. From here on they cannot be renewed.
+  mutating func findExpired(round granted: UInt64, now_ns: UInt64) {
+    guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return }
     // Revoke nothing while a request that arrived in time waits for its authorization or its round. A request that
     // waits only for an entry about its lease does not delay the revocations.
     let hasTimelyRequest =
       authorizing.contains { $0 <= since_ns }
       || waiting.contains { $0.request.received_ns <= since_ns && $0.round > granted }
-    guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return [] }
+    guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return }
     let most = options.leases.revocationsPerTick
-    let expired = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)
+    let found = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)
+    expired += found
     // Continue without a pause if the search ran out of steps, which renewed leases alone can cause.
-    let goesOn = expired.count < most && table.mayHaveExpired(now_ns: since_ns)
+    let goesOn = found.count < most && table.mayHaveExpired(now_ns: since_ns)
     expiry = .idle(until_ns: goesOn ? now_ns : now_ns + options.leases.tick_ms * 1_000_000)
-    return expired
+  }
+
+  /// The leases whose revocations may directly follow the `unapplied` entries in the log.
+  ///
+  /// If one of those entries revokes a lease, a later one may grant its ID again, and a second revocation would end the
+  /// new lease early. Such a lease is kept, in case the first revocation fails.
+  mutating func takeExpired(after unapplied: [Entry]?) -> [Int64] {
+    let revoked = unapplied.map { Set($0.compactMap { $0.withBytes(Self.lease(revokedBy:)) }) } ?? Set(expired)
+    for lease in expired where revoked.contains(lease) { keep(lease) }
+    defer { expired = [] }
+    return expired.filter { !revoked.contains($0) }
+  }
+
+  private static func lease(revokedBy bytes: UnsafeRawBufferPointer) -> Int64? {
+    guard let lease = Command.lease(changedBy: bytes), (try? Command(bytes))?.tag == .leaseRevoke else { return nil }
+    return lease
   }
 
   /// Keeps a lease whose revocation could not be proposed. The revocation is retried later.

@@ -108,14 +108,26 @@ extension MemberCore {
     if leases.needsConfirmation(now_ns: now_ns) {
       leases.awaitConfirmation(round: lifecycle.isSoleVoter ? 0 : reads.wantRound(now_ns: now_ns), now_ns: now_ns)
     }
-    for lease in leases.takeExpired(round: round, now_ns: now_ns)
-    where !proposeAsLeader(.leaseRevoke, LeaseRequest(lease), &effects) {
-      leases.keep(lease)
-      effects.log(.warning, "failed to revoke lease", ["id": "\(lease)", "why": StatusError.noSpace.message])
-    }
-    if let checkpoint = leases.nextCheckpoint(now_ns: now_ns), !proposeAsLeader(.leaseCheckpoint, checkpoint, &effects)
-    {
+    leases.findExpired(round: round, now_ns: now_ns)
+    if leases.hasExpired { needsTurn = true }
+    if let checkpoint = leases.nextCheckpoint(now_ns: now_ns), !proposeAsLeader(checkpoint, &effects) {
       effects.log(.warning, "failed to checkpoint leases", ["why": StatusError.noSpace.message])
+    }
+  }
+
+  /// The revocations are not held like other proposals, because no entry may come between the check and their append.
+  mutating func revokeExpiredLeases(_ effects: inout Effects) {
+    let expired = leases.takeExpired(after: node.raft.unappliedEntries)
+    guard let term = leadership.ledTerm else { return }
+    let commands = expired.map { command(.leaseRevoke, LeaseRequest($0)) }
+    if hasSpace, proposals.submitAtOnce(commands, term: term, to: node, now_ns: now_ns, &effects) {
+      for _ in expired { effects.append(.record(.leaseExpired)) }
+      return
+    }
+    for lease in expired {
+      leases.keep(lease)
+      if hasSpace { continue }
+      effects.log(.warning, "failed to revoke lease", ["id": "\(lease)", "why": StatusError.noSpace.message])
     }
   }
 
@@ -130,20 +142,22 @@ extension MemberCore {
     }
     let header = header(revision: store.revision)
     guard let undo = leases.serve(request, header, canPropose: hasSpace, now_ns: now_ns, &effects) else { return }
-    _ = proposeAsLeader(.leaseCheckpoint, undo, &effects)
+    _ = proposeAsLeader(undo, &effects)
   }
 
-  /// Proposes a lease command that is dropped if this member's leadership ends, because a successor may have renewed
-  /// the lease. False on a full disk.
-  private mutating func proposeAsLeader(
-    _ tag: CommandTag, _ request: some ProtoEncodable, _ effects: inout Effects
-  ) -> Bool {
+  /// Proposes a checkpoint that is dropped if this member's leadership ends, because a successor may have renewed the
+  /// lease. False on a full disk.
+  private mutating func proposeAsLeader(_ checkpoint: LeaseCheckpointRequest, _ effects: inout Effects) -> Bool {
     guard hasSpace else { return false }
-    if tag == .leaseRevoke { effects.append(.record(.leaseExpired)) }
-    var (tag, body) = (tag, request.encoded())
-    if store.isAuthEnabled { (tag, body) = (.called, body.withUnsafeBytes { Proposer.server.signed(tag, $0) }) }
+    let (tag, body) = command(.leaseCheckpoint, checkpoint)
     proposals.hold(tag, body, term: leadership.ledTerm ?? 0, now_ns: now_ns, &effects)
     needsTurn = true
     return true
+  }
+
+  /// A command whose caller is the server itself.
+  private func command(_ tag: CommandTag, _ request: some ProtoEncodable) -> (tag: CommandTag, body: [UInt8]) {
+    let body = request.encoded()
+    return store.isAuthEnabled ? (.called, body.withUnsafeBytes { Proposer.server.signed(tag, $0) }) : (tag, body)
   }
 }

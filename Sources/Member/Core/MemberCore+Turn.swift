@@ -55,6 +55,7 @@ extension MemberCore {
     dropAbandoned(&effects)
     forward(&effects)
     changeMembers(&effects)
+    if leases.hasExpired { revokeExpiredLeases(&effects) }
     let standing = node.standing
     proposals.retryPostponed(node, now_ns: now_ns)
     if log.isFull {

@@ -109,6 +109,22 @@ struct Proposals {
     return false
   }
 
+  /// Passes internal commands of the leader of `term` to Raft, ahead of the held proposals. If Raft does not accept
+  /// them now, they are dropped and the result is false.
+  mutating func submitAtOnce(
+    _ commands: [(tag: CommandTag, body: [UInt8])], term: UInt64, to node: RaftNode, now_ns: UInt64,
+    _ effects: inout Effects
+  ) -> Bool {
+    let others = held
+    held = ProposalList()
+    for (tag, body) in commands { hold(tag, body, term: term, now_ns: now_ns, &effects) }
+    _ = submit(to: node, now_ns: now_ns, &effects)
+    var dropped = held
+    held = others
+    defer { Proposals.release(&dropped, .timedOut, &effects) }
+    return dropped.isEmpty
+  }
+
   /// Assigns consecutive proposal IDs.
   private static func entries(of batch: ProposalList, from first: ProposalID) -> [Entry] {
     var sequence = first.sequence

@@ -102,6 +102,8 @@ extension Raft {
   package var applied: UInt64 { log.applied }
   package var lastIndex: UInt64 { log.lastIndex }
   package func termOfEntry(at index: UInt64) -> UInt64? { try? log.term(at: index) }
+  /// Nil if they cannot be read.
+  package var unappliedEntries: [Entry]? { try? log.slice(log.applied + 1..<log.lastIndex + 1, encodedSizeMax: .max) }
   /// The progress of all members; meaningful on the leader.
   package var progress: ProgressMap { tracker.progress }
   package var config: MemberConfig { tracker.config }
