@@ -28,6 +28,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case retryForgetsRounds
   case waitingBytesLeak
   case revokesUnconfirmed
+  case expiryIgnoresLog
+  case expiryFollowsHeld
   case envelopeForOldPeer
   case joinerGetsFirstEntry
   case soleVoterIgnoresPendingChange

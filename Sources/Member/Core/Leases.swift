@@ -234,7 +234,7 @@ struct Leases {
     let revoked = unapplied.map { Set($0.compactMap { $0.withBytes(Self.lease(revokedBy:)) }) } ?? Set(expired)
     for lease in expired where revoked.contains(lease) { keep(lease) }
     defer { expired = [] }
-    return expired.filter { !revoked.contains($0) }
+    return expired.filter { !revoked.contains($0) || mutant(.expiryIgnoresLog) }
   }
 
   private static func lease(revokedBy bytes: UnsafeRawBufferPointer) -> Int64? {

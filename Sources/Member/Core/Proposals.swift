@@ -115,6 +115,7 @@ struct Proposals {
     _ commands: [(tag: CommandTag, body: [UInt8])], term: UInt64, to node: RaftNode, now_ns: UInt64,
     _ effects: inout Effects
   ) -> Bool {
+    if mutant(.expiryFollowsHeld) { _ = submit(to: node, now_ns: now_ns, &effects) }
     let others = held
     held = ProposalList()
     for (tag, body) in commands { hold(tag, body, term: term, now_ns: now_ns, &effects) }
