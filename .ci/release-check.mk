@@ -95,13 +95,14 @@ soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SE
 $(SOAK_PARTS): export NEEDLETAIL_SEED = $(FRESH)
 $(SOAK_PARTS): deps-test build build-tests
 
-SOAK_UNIT_TESTS = NEEDLETAIL_SEEDS=10 NEEDLETAIL_OPS=100000 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
+SOAK_UNIT_TESTS = NEEDLETAIL_SEEDS=10 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
 
 soak-unit: soak-backend soak-modules ## Run both of the next two targets
 
 soak-backend: ## Run the B+tree's Swift tests with ten times the seeds
-	$(SOAK_UNIT_TESTS) --filter '^BackendTests\.'
+	NEEDLETAIL_OPS=100000 $(SOAK_UNIT_TESTS) --filter '^BackendTests\.'
 
+# The MVCC model keeps its usual length here. soak-engine has its long runs.
 soak-modules: ## Run the other modules' Swift tests with ten times the seeds, and with their assertions on time
 	$(SOAK_UNIT_TESTS) --skip '^BackendTests\.'
 	NEEDLETAIL_TIMED=1 $(UNIT_TESTS) --jobs 1 --filter 'DeadlineTests|DutyTests|CheckerTests.VectorTests'
