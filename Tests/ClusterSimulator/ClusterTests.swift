@@ -52,6 +52,11 @@ import Testing
     #expect(SimulationReport.run(seed: 2_125_563_286).failure == nil)
   }
 
+  /// With this seed, a random fault would wipe the first member of a grown cluster, which then serves an empty store.
+  @Test func theFirstMemberOfAGrownClusterIsNotWipedWhileClientsRun() {
+    #expect(SimulationReport.run(seed: 4_264_778_016).failure == nil)
+  }
+
   /// For `make quick`.
   @Test(arguments: [1, 2] as [UInt64]) func aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds(seed: UInt64)
   {

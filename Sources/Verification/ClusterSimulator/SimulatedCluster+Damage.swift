@@ -64,10 +64,12 @@ extension SimulatedCluster {
   /// Restarts the member with an empty disk and its original flags. Every peer must reject it, because it has lost its
   /// votes.
   func wipeDisk(_ member: SimulatedMember) throws {
+    // The first member of a grown cluster would begin another history. Only the checks of `+Disasters` allow for that.
+    guard member.plan.joins || profile.initialMembers > 1 else { return }
     // Peers know the disk ID only after the member has published it.
     let others = invariants.membership.everybody.map(self.member)
     guard others.allSatisfy({ $0.process?.status.members.table[member.id]?.diskID != 0 }) else { return }
-    let awaitsPeers = !member.plan.joins && profile.initialMembers > 1
+    let awaitsPeers = !member.plan.joins
     guard !awaitsPeers || !isUnknownToInitialPeers(member) else { return }
     // The core learns the member table of a snapshot only when the install has ended.
     guard others.allSatisfy({ $0.process?.runner.core.node.isInstalling != true }) else { return }
