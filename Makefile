@@ -173,7 +173,7 @@ build-test-lib: deps-basic build-tests
 	$(call install-wheel,.build-test/python/dist,.build-test/python/site)
 
 build-released: deps-basic
-	.ci/previous-release 0.5.0
+	.ci/previous-release 0.6.0
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
 	$(UNIT_TESTS) --tier $(TEST_TIER) --filter '$(FILTER)' --skip '$(SKIP)'
@@ -207,6 +207,7 @@ test-released-data: build-test-lib ## Open the data of every release
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.3.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.4.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.5.0/check.py $(TESTED) .build-test/lib
+	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.6.0/check.py $(TESTED) .build-test/lib
 
 test-interfaces: deps-basic build build-tests ## Use every released flag, command, metric and route
 	mkdir -p .build-test/programs
@@ -219,6 +220,7 @@ test-swift-api: deps-basic build-tests ## Compare the Swift API with every relea
 	.ci/docs $(TESTED) .build-test/docs
 	Tests/Released/consumer/run.sh . $(TESTED)/needletail .build-consumer
 	Tests/Embedding/run.sh $(TESTED)/needletail .build-consumer
+	Tests/Released/0.6.0/check-tables.sh . .build-consumer
 
 test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each on a few inputs
 	Fuzz/build $(TESTED) .build-test/fuzz/needletail-fuzz -Onone

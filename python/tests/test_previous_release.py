@@ -1,5 +1,5 @@
 """Processes of an earlier release and of this one share a database and take turns. `make test-mixed-python` runs these tests with
-the previous release, and `make test-old-releases` with 0.4.0.
+the previous release, and `make test-old-releases` with 0.4.0 and 0.5.0.
 
 NEEDLETAIL_SEED selects the edits and the steps, and NEEDLETAIL_KILLS sets the number of kills under load.
 """
@@ -22,6 +22,7 @@ BOTH = (OLD, CURRENT)
 SYNCERS = [(OLD, CURRENT, True), (OLD, CURRENT, False), (CURRENT, OLD, False)]
 each_syncer = pytest.mark.parametrize("old_version, writing, syncing, sync", [
     *((PREVIOUS, *syncer) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
+    *(pytest.param("0.5.0", *syncer, marks=pytest.mark.release) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
     # In 0.4.0, `sync()` does nothing unless the environment was opened with `sync=False`.
     *(pytest.param("0.4.0", *syncer, marks=pytest.mark.release) for syncer in SYNCERS),
 ])
@@ -96,7 +97,7 @@ class Database:
 ENDINGS = [Database.close, Database.exit, Database.kill, Database.kill_in_transaction]
 
 
-@pytest.fixture(params=[PREVIOUS, pytest.param("0.4.0", marks=pytest.mark.release)])
+@pytest.fixture(params=[PREVIOUS, *(pytest.param(version, marks=pytest.mark.release) for version in ("0.5.0", "0.4.0"))])
 def old_version(request):
     return request.param
 
@@ -224,10 +225,20 @@ def test_kills_under_load_lose_no_durable_commit_and_tear_no_read(database, tmp_
             assert set(acknowledged(durable)) <= set(writer("latest(env)"))
 
 
-def test_the_previous_release_neither_misreads_nor_loses_duplicates(tmp_path):
+@pytest.mark.parametrize("one, other", [(PREVIOUS, CURRENT), (CURRENT, PREVIOUS)])
+def test_both_releases_edit_the_same_duplicates(tmp_path, one, other):
+    with Process(one, "ledger", tmp_path / "db") as first, Process(other, "ledger", tmp_path / "db") as second:
+        first('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"3"), txn.put(b"k", b"2"), txn.commit()]')
+        second('[(txn := env.begin(env.open_db(b"tags"), write=True)).put(b"k", b"1"), txn.delete(b"k", b"2"), txn.commit()]')
+        for process in (first, second):
+            assert process('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "3"]
+
+
+@pytest.mark.release
+def test_release_0_5_0_neither_misreads_nor_loses_duplicates(tmp_path):
     """docs/upgrading.md states each of these results."""
     (tmp_path / "copy").mkdir()
-    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process(PREVIOUS, "ledger", tmp_path / "db") as old:
+    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process("0.5.0", "ledger", tmp_path / "db") as old:
         new('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"1"), txn.put(b"k", b"2"), txn.commit()]')
         for call in ('env.open_db(b"tags", create=False)', f"env.copy({str(tmp_path / 'copy')!r})"):
             with pytest.raises(RuntimeError, match="does not exist"):

@@ -1,4 +1,4 @@
-"""The store format is local to a member: --store-format, clusters of several formats, and the way back to release 0.5.0."""
+"""The store format is local to a member: --store-format, clusters of several formats, and the way back to earlier releases."""
 
 import hashlib
 import re
@@ -111,7 +111,7 @@ def test_unknown_formats_are_rejected(testbed: Testbed, server: Node) -> None:
         assert not other.data.exists()
 
 
-def test_replica_has_format_1(testbed: Testbed, server: Node, release_0_5_0: Path) -> None:
+def test_replica_has_format_1(testbed: Testbed, server: Node, release_since_0_5_0: Path) -> None:
     replica = testbed.node().replicate(server.start().ready().url)
     replica.flags.clear()
     assert_exits_with(replica.start(FORMAT_2), "--store-format")
@@ -119,7 +119,7 @@ def test_replica_has_format_1(testbed: Testbed, server: Node, release_0_5_0: Pat
     history = History().extend(server)
     assert (store_format(server), store_format(replica)) == (2, 1)
     assert stored_digest(replica) == digest(history.pairs)
-    replica.program = release_0_5_0
+    replica.program = release_since_0_5_0
     restart(replica)
     assert {at: stored_digest(replica, at) for at in history.states} == history.states
 
@@ -159,21 +159,22 @@ def install_snapshot(testbed: Testbed, history: History, source: Node, receiver:
     testbed.heal()
 
 
-def test_snapshots_pass_in_every_direction(testbed: Testbed, release_0_5_0: Path) -> None:
+def test_snapshots_pass_in_every_direction(testbed: Testbed, release_since_0_5_0: Path) -> None:
     testbed.flags.append("--snapshot-catchup-entries=5")
     old, copying, linking = nodes = testbed.plan(3)
-    old.program = release_0_5_0
+    old.program = release_since_0_5_0
     copying.flags.append(FORMAT_1)
     testbed.start(nodes)
     copying.flags.remove(FORMAT_1)
     history = History().extend(linking)
+    old_format = store_format(old)
 
     # Each member passes on what it has just received.
     for source, receiver in ((linking, old), (old, copying), (copying, linking), (linking, copying), (copying, old), (old, linking)):
         (third,) = set(nodes) - {source, receiver}
         install_snapshot(testbed, history, source, receiver, third)
         history.check(*nodes)
-        assert [store_format(node) for node in nodes] == [None, 1, 2]
+        assert [store_format(node) for node in nodes] == [old_format, 1, 2]
         assert bytes_in_use(linking) < 0.9 * bytes_in_use(copying), "the installed rows are not links"
 
     history.extend(linking)
@@ -185,20 +186,22 @@ def test_snapshots_pass_in_every_direction(testbed: Testbed, release_0_5_0: Path
     assert store_format(linking) == 2
 
 
-# Release 0.5.0
+# Earlier releases
 
 
 @stopped_or_killed
-def test_upgrade_without_the_flag_can_be_rolled_back(server: Node, release_0_5_0: Path, is_killed: bool) -> None:
-    history = History().extend(server.start(program=str(release_0_5_0)).ready())
+def test_upgrade_without_the_flag_can_be_rolled_back(server: Node, release_since_0_5_0: Path, is_killed: bool) -> None:
+    history = History().extend(server.start(program=str(release_since_0_5_0)).ready())
+    old_format = store_format(server) or 1
     end(server, is_killed)
     before = history.extend(server.start().ready()).check(server)
-    assert store_format(server) == 1
+    assert store_format(server) == old_format
     end(server, is_killed)
-    assert history.check(server.start(program=str(release_0_5_0))) == before
+    assert history.check(server.start(program=str(release_since_0_5_0))) == before
     history.extend(server).check(server)
 
 
+@pytest.mark.release
 @stopped_or_killed
 @pytest.mark.parametrize("members", [1, 3])
 def test_old_release_rejects_format_2(testbed: Testbed, release_0_5_0: Path, members: int, is_killed: bool) -> None:
@@ -218,7 +221,7 @@ def test_old_release_rejects_format_2(testbed: Testbed, release_0_5_0: Path, mem
 
 @stopped_or_killed
 @pytest.mark.parametrize("members", [1, 3])
-def test_downgrade(testbed: Testbed, release_0_5_0: Path, members: int, is_killed: bool) -> None:
+def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is_killed: bool) -> None:
     """A killed member has links in its checkpoint, and later changes in its WAL."""
     *_, node = nodes = testbed.bootstrap(members)
     history = History().extend(node)
@@ -233,7 +236,7 @@ def test_downgrade(testbed: Testbed, release_0_5_0: Path, members: int, is_kille
     assert snapshot_format(backup.read_bytes()) == 1
     converted.replace(database(node))
 
-    node.start(program=str(release_0_5_0))
+    node.start(program=str(release_since_0_5_0))
     assert history.check(*nodes) == before
     assert "fetching a snapshot" not in node.output()
     history.extend(node)
@@ -242,8 +245,8 @@ def test_downgrade(testbed: Testbed, release_0_5_0: Path, members: int, is_kille
     assert store_format(node) == 1
 
 
-def test_old_release_opens_a_restore_into_format_1(testbed: Testbed, server: Node, release_0_5_0: Path) -> None:
-    history, old = History().extend(server.start().ready()), testbed.node(release_0_5_0)
+def test_old_release_opens_a_restore_into_format_1(testbed: Testbed, server: Node, release_since_0_5_0: Path) -> None:
+    history, old = History().extend(server.start().ready()), testbed.node(release_since_0_5_0)
     flags = [f"--{name}={old.settings[name]}" for name in ("name", "data-dir", "initial-advertise-peer-urls")]
     ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), FORMAT_1, *flags)
     history.check(server, old.start())
