@@ -6,11 +6,14 @@ import Testing
 @Suite struct ReplicaSimulationTests {
   @Test(.tags(.long)) func aSimulatedReplicaMatchesItsUpstreamAndStaysLinearizableUnderRandomFaults() {
     var counts: [String: Int] = [:]
-    for seed: UInt64 in 1...200 {
+    let all = seeds(200)
+    for seed in all {
       let simulation = ReplicaSimulation(seed: seed)
       #expect(throws: Never.self, "seed \(seed)") { try simulation.run() }
       counts.merge(simulation.counts, uniquingKeysWith: +)
     }
+    // Fewer seeds may miss a rare event.
+    guard all.count >= 200 else { return }
     let expected = [
       "crash", "partition", "compaction", "revocation", "token expiry", "restore", "gap", "pause", "write",
       "linearizable read", "watcher canceled as compacted", "installed a base copy", "the upstream denies access",

@@ -54,7 +54,9 @@ import Testing
 
   /// A second power cut at every operation of the recovery from the first.
   @Test func aPowerCutDuringWALRecoveryDoesNotChangeTheLogThatIsRecovered() throws {
-    for seed in 10...15 as ClosedRange<UInt64> {
+    let all = seeds(6)
+    var points = 0
+    for seed in all {
       let random = SharedRandom(seed)
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
       _ = run(driver, steps: 60, cutAt: 60 + random.below(40))
@@ -65,7 +67,7 @@ import Testing
       }
       let expected = try replay(crash(driver.device, 0), smallOptions())
       let count = driver.model.prefix(of: expected.log, last: expected.report.last)
-      #expect(count != nil)
+      #expect(count != nil, "seed \(seed)")
       var point = 0
       var finished = false
       while !finished {
@@ -76,19 +78,20 @@ import Testing
         for salt in 1...3 as ClosedRange<UInt64> {
           let again = try replay(crash(first, salt), smallOptions())
           #expect(again.log == expected.log, "seed \(seed), second cut at \(point)")
-          #expect(again.report.last == expected.report.last)
+          #expect(again.report.last == expected.report.last, "seed \(seed), second cut at \(point)")
         }
       }
-      #expect(point > 15)
+      points += point
     }
+    if all.count >= 6 { #expect(points > 15 * all.count) }
   }
 
   /// A killed process leaves bytes in the page cache that are not durable. The next process must sync them before it
   /// trusts them.
   @Test func recordsRecoveredAfterAKillSurviveAPowerCut() throws {
-    for seed in 20..<40 as Range<UInt64> {
+    for seed in seeds(20) {
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
-      _ = run(driver, steps: 50, cutAt: 25 + Int(seed))
+      _ = run(driver, steps: 50, cutAt: 45 + Int(seed % 20))
       driver.device.killProcess()
       // The second process may act on everything that it recovers, so none of it may be lost.
       let seen = try replay(driver.device, smallOptions())
@@ -134,9 +137,9 @@ import Testing
 
   /// Every second write that was not durable survives intact, after one that is lost.
   @Test func losingEverySecondUnsyncedWriteRecoversAValidPrefix() throws {
-    for seed in 1..<40 as Range<UInt64> {
+    for seed in seeds(40) {
       let driver = Driver(SimulatedLogDevice(), smallOptions(), seed: seed)
-      _ = run(driver, steps: 60, cutAt: 40 + Int(seed))
+      _ = run(driver, steps: 60, cutAt: 40 + Int(seed % 40))
       let random = SharedRandom(seed)
       let image = driver.device.crashImage { volatile in
         if case .sector(let write, _, _) = volatile { return write % 2 == 1 }

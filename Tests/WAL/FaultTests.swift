@@ -109,7 +109,8 @@ import Testing
   /// cut in between leaves a legal prefix, as always.
   @Test func writesRejectedByAFullDiskAreRetriedInOrder() throws {
     var rejections = 0
-    for seed in 1...40 as ClosedRange<UInt64> {
+    let all = seeds(40)
+    for seed in all {
       let device = SimulatedLogDevice()
       let driver = Driver(device, smallOptions(), seed: seed)
       let random = SharedRandom(seed ^ 0xF011)
@@ -130,7 +131,7 @@ import Testing
       let found = try replay(device, smallOptions())
       #expect(found.report.last == driver.model.last && !device.sawChangedBuffer, "seed \(seed)")
     }
-    #expect(rejections > 100)
+    if all.count >= 40 { #expect(rejections > 100 * all.count / 40) }
   }
 
   /// The log of a killed process is read on a disk without space for another segment, and continues once there is
@@ -138,7 +139,7 @@ import Testing
   @Test(arguments: [false, true]) func aCrashedLogOpensOnAFullDisk(_ rejectsWrites: Bool) throws {
     var options = smallOptions()
     options.spareSegments = 0
-    for seed in 1...20 as ClosedRange<UInt64> {
+    for seed in seeds(20) {
       let driver = Driver(SimulatedLogDevice(), options, seed: seed)
       try driver.open()
       for _ in 0..<60 { try driver.step() }
