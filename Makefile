@@ -29,6 +29,7 @@ SCRIPTS  ?=
 # Swift and Python tests that are marked `long` run in `make test-full`, and the others in `make test`.
 TEST_TIER ?= all
 TIMES    ?= 20
+MINUTES  ?= 10
 DATA     ?= ./default.needletail
 SERVE    ?=
 PREFIX   ?= /usr/local
@@ -52,14 +53,14 @@ endif
 .PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
         wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
-        test-mixed-python test-repeat list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
+        test-mixed-python test-repeat search list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
 
 # $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
 describe = awk -F ':.*\#\# ' 'BEGIN { print "$(1)" } /^($(2)):.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 help: ## List the common targets
 	@$(call describe,Build and run,deps|build|serve|cluster|bench)
-	@$(call describe,\nTest,quick|test|test-full|test-repeat|check)
+	@$(call describe,\nTest,quick|test|test-full|test-repeat|search|check)
 	@$(call describe,\nInstall and package,static|install|lib|install-lib|deb|image|wheel)
 	@$(call describe,\nMore,help-all)
 
@@ -239,6 +240,10 @@ test-repeat: build-tests $(if $(KEYWORDS),deps-test build) ## Run tests 20 times
 	$(if $(FILTER)$(KEYWORDS),,$(error choose the tests with FILTER=regex or KEYWORDS=expression))
 	$(if $(FILTER),.ci/repeat --times $(TIMES) $(UNIT_TESTS) --filter '$(FILTER)')
 	$(if $(KEYWORDS),.ci/repeat --times $(TIMES) $(END_TO_END) -k '$(KEYWORDS)' --programs=$(PRODUCTS) --tools=$(TESTED))
+
+# The default of JOBS is for pytest. The search has one process for each CPU.
+search: build-tests ## Run the simulations with fresh seeds for ten minutes (MINUTES=n; JOBS=n: CPUs; NEEDLETAIL_SEED=n repeats a run)
+	.ci/search .build-test --minutes $(MINUTES) $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS))
 
 list-end-to-end: deps-python ## List the names that SCRIPTS accepts
 	@$(PYTHON) -m pytest --list

@@ -1,12 +1,17 @@
 # The long checks, included by the Makefile. Each part is a target of its own. Split one that exceeds 45 minutes on two cores.
 
-SOAK_PARTS = soak-backend soak-modules soak-engine soak-kills soak-cluster soak-linear soak-simulator soak-etcd soak-end-to-end \
+# Parts run in this order. These come first, because a fix for what they find can change any other part's result.
+FIRST_PARTS = soak-simulator soak-linear
+SOAK_PARTS = $(FIRST_PARTS) soak-backend soak-modules soak-engine soak-kills soak-cluster soak-etcd soak-end-to-end \
              soak-crowd soak-python soak-replica soak-local-reads
-PARTS ?= mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages test-kernels $(SOAK_PARTS)
+PARTS ?= $(FIRST_PARTS) mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages test-kernels \
+         $(filter-out $(FIRST_PARTS),$(SOAK_PARTS))
 
 MUTANTS      ?=
 FUZZ_SECONDS ?= 60
 FUZZED       ?=
+# Outside the checkout, so that a clean clone continues from earlier runs.
+FUZZ_CORPUS  ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/needletail/fuzz-corpus
 KERNELS      ?= linux-image-cloud-amd64 linux-image-6.12-cloud-amd64
 SOAK_CYCLES  ?= 200
 # Members killed and partitioned, of three and of five.
@@ -16,6 +21,7 @@ SOAK_KILLS   ?= 10000
 SOAK_IMAGES  ?= 100000
 # Simulated clusters of the usual length, and as many short ones. With fewer than 10,000, coverage of the lifecycle is not checked.
 SOAK_SEEDS   ?= 10000
+SOAK_REPLICA_SEEDS ?= 10000
 SOAK_TALLY   ?=
 
 # Without a given seed, the soak tests take a fresh one. All other tests take the same seeds each time.
@@ -62,9 +68,9 @@ sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread s
 	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
 	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter '/readersBesideAWriter|/aBackupTakenDuringConcurrentWrites|/aScrubDuringConcurrentWrites'
 
-fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kept in .build-fuzz (FUZZED="names": only those targets)
+fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kept in .build-fuzz (FUZZED="names": only those targets; FUZZ_CORPUS=dir)
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
-	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --jobs $(CPUS) $(FUZZED)
+	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --corpus '$(FUZZ_CORPUS)' --jobs $(CPUS) $(FUZZED)
 
 build-old-releases: deps-basic
 	.ci/previous-release 0.2.0
@@ -149,7 +155,8 @@ soak-etcd: ## Compare more than a million random requests with etcd
 	$(call against-etcd,differential) --requests 100000 --profile users
 	$(call against-etcd,kubernetes) --objects 100000 --operations 20000 --disk
 
-soak-replica: ## Check a replica's long histories for linearizability, and compare its responses with etcd's
+soak-replica: ## Simulate SOAK_REPLICA_SEEDS replicas, check a replica's long histories for linearizability, and compare its responses with etcd's
+	$(SIM) replica --from $(FRESH) --seeds $(SOAK_REPLICA_SEEDS)
 	$(call script,linear) --sim $(SIM) --seconds 200 --replica
 	$(call script,linear) --sim $(SIM) --seconds 300 --members 3 --replica
 	$(call against-etcd,differential) --requests 100000 --replica
