@@ -318,8 +318,8 @@ let package = Package(
     tests(
       "ClusterSimulator",
       dependencies: [
-        "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember",
-        "NeedletailSimulator", "NeedletailWAL", "TestSupport",
+        "NeedletailClient", "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft",
+        "NeedletailMember", "NeedletailServices", "NeedletailSimulator", "NeedletailWAL", "TestSupport",
       ]),
     tests("Checker", dependencies: ["NeedletailChecker", "TestSupport"]),
     tests(

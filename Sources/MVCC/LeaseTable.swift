@@ -81,17 +81,16 @@ package struct LeaseTable: Sendable {
     leases.set(id, lease)
   }
 
-  /// Renews a lease. Returns its TTL and whether its checkpoint must be cleared, or nil if it cannot be renewed. A
-  /// renewal that has waited for a quorum succeeds if it was received before the lease expired.
-  package mutating func renew(
-    _ id: Int64, received_ns: UInt64? = nil, now_ns: UInt64
-  ) -> (ttl: Int64, hadCheckpoint: Bool)? {
+  /// The remaining seconds with which `restart` would restart the lease. Nil for its whole TTL.
+  package func checkpoint(of id: Int64) -> Int64? { leases[id].flatMap { $0.remaining > 0 ? $0.remaining : nil } }
+
+  /// Renews a lease. Returns its TTL, or nil if it cannot be renewed. A renewal that has waited for a quorum succeeds if
+  /// it was received before the lease expired. Its checkpoint stays, because only the log can undo that.
+  package mutating func renew(_ id: Int64, received_ns: UInt64? = nil, now_ns: UInt64) -> Int64? {
     guard var lease = lease(id), !lease.isRevoking, lease.expiry_ns > received_ns ?? now_ns else { return nil }
-    let hadCheckpoint = lease.remaining > 0
-    lease.remaining = 0
     lease.expiry_ns = LeaseTable.time(after: lease.ttl, from: now_ns)
     leases.set(id, lease)
-    return (lease.ttl, hadCheckpoint)
+    return lease.ttl
   }
 
   /// Granted and remaining seconds.

@@ -45,8 +45,10 @@ package final class RangeStream {
   /// The size of the whole response, valid after `measure` has finished.
   package private(set) var size = 0
 
-  /// Takes ownership of `reader`.
-  package init(_ store: Store, _ reader: ReaderHandle, _ asked: RangeQuery, _ form: Form) throws(MVCCError) {
+  /// Takes ownership of `reader`. `term` returns the header's term for the stream's view, in place of the query's.
+  package init(
+    _ store: Store, _ reader: ReaderHandle, _ asked: RangeQuery, _ form: Form, term: ((SnapshotView) -> UInt64)? = nil
+  ) throws(MVCCError) {
     // Copy the keys, because the request's buffer is released long before the response is written.
     let room = UnsafeMutableRawBufferPointer.allocate(
       byteCount: max(1, asked.key.count + asked.rangeEnd.count), alignment: 1)
@@ -54,6 +56,7 @@ package final class RangeStream {
     view = reader.pin()
     let state = store.state(view, budget)
     var query = asked
+    if let term { query.term = term(view) }
     if let start = room.baseAddress {
       if let key = asked.key.baseAddress { start.copyMemory(from: key, byteCount: asked.key.count) }
       let end = start + asked.key.count

@@ -30,6 +30,17 @@ enum Mutant: String, CaseIterable, Sendable {
   case revokesUnconfirmed
   case expiryIgnoresLog
   case expiryFollowsHeld
+  case checkpointIgnoresLog
+  case checkpointRecordedAtProposal
+  case renewalIgnoresProposedCheckpoint
+  case renewalPrecedesUndo
+  case fullDiskPromisesWholeTTL
+  case reordersRenewals
+  case proposalsOvertakeLost
+  case proposalsOvertakePostponed
+  case overtakenProposalRetried
+  case lateProposalAccepted
+  case bootstrapFlagsUnreported
   case envelopeForOldPeer
   case joinerGetsFirstEntry
   case soleVoterIgnoresPendingChange
@@ -66,6 +77,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaObeysForeignCancellation
   case replicaAwaitsMergedWatch
   case replicaTrustsProxyCode
+  case replicaTermBeforeRevision
 }
 
 #if Mutants

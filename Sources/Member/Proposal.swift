@@ -87,6 +87,7 @@ package struct ProposalList: Sequence {
 
   /// The index of the last entry, or 0 if the list is empty.
   package var lastIndex: UInt64 { last?.pointee.index ?? 0 }
+  var lastTerm: UInt64 { last?.pointee.term ?? 0 }
 
   package mutating func append(_ proposal: UnsafeMutablePointer<Proposal>) {
     proposal.pointee.next = nil

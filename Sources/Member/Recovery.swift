@@ -37,6 +37,8 @@ package struct Recovered: OpenedStore {
   let ownRecord: MemberRecord
   let origin: UInt64
   let history: HistoryRecord
+  /// With an empty data directory, the flags of this start would create a cluster of one.
+  let flagsBootstrapAlone: Bool
 
   package var applied: UInt64 { rest.first.map { $0.pointee.index - 1 } ?? opened.handed }
   package var revision: UInt64 { summary.revision }
@@ -114,7 +116,8 @@ package struct Recovery {
       return Recovered(
         store: store, applier: applier, opened: opened, start: start, replayed: replayer.count, rest: rest,
         summary: try reading(applier.summary), ownRecord: ownRecord, origin: isTrusting ? 0 : origin,
-        history: isTrusting ? HistoryRecord() : try history(applier.members))
+        history: isTrusting ? HistoryRecord() : try history(applier.members),
+        flagsBootstrapAlone: bootstrap.plan.everybody.count == 1 && !bootstrap.plan.joins)
     } catch {
       opened.log.close()
       throw error

@@ -19,6 +19,8 @@ package struct ReplyAddress: Sendable {
   /// The call waits for another client, for example to release a lock. `beginPatientCall` counts it, and a closing
   /// connection does not wait for its response.
   package var isPatient = false
+  /// A renewal's place in its stream, or 0. See `RenewalOrder`.
+  package var place: UInt16 = 0
   /// The reactor's handle for the call's deadline, or 0 if there is none.
   package var ticket: UInt32 = 0
   /// Bytes of the request message, for the logs.

@@ -18,9 +18,7 @@ extension KVServer {
     do { _ = try MemberListRequest(body) } catch { throw malformed("MemberListRequest", error) }
     var response = MemberResponse()
     // Responses of the Cluster service carry no store revision.
-    response.header = ResponseHeader(
-      clusterID: store.identity.clusterID, memberID: store.identity.memberID,
-      raftTerm: status.term.load(ordering: .relaxed))
+    response.header = headerWithoutRevision
     response.members = members
     response.encode(to: &out)
   }
@@ -114,14 +112,6 @@ extension KVServer {
   package var isLeaderless: Bool {
     !status.reads.isOpen.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0
       && (!isReplica || status.isLeaderless.load(ordering: .relaxed))
-  }
-
-  /// Calls `body` with nil once this member has applied all writes acknowledged before the call, or with an error if
-  /// that cannot be confirmed. `body` may run on any thread.
-  func afterReadIndex(_ body: @escaping @Sendable (StatusError?) -> Void) {
-    guard !status.reads.isOpen.load(ordering: .relaxed) else { return body(nil) }
-    guard !status.isStopping.load(ordering: .relaxed) else { return body(.stopped) }
-    if status.reads.join(now_ns: monotonicNanoseconds(), { body($0 ? nil : .timedOut) }) { consensus.wake() }
   }
 
   /// Call after requesting a ticket from the `ReadGate`, or after a put with `wakes: false`.

@@ -54,7 +54,7 @@ extension KVServer {
       var authorizer = Authorizer(store, status.users)
       try authorizer.check(request.rpc, request.body, by: request.caller, view)
       var response = response
-      response.header.revision = Int64(clamping: view.word(StoreWord.revision))
+      response.header = status.header(of: view, store.identity)
       do throws(MVCCError) {
         if try store.lease(view, response.id) == nil {
           (response.grantedTTL, response.ttl) = (0, -1)

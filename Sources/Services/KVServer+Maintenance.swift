@@ -32,8 +32,10 @@ extension KVServer {
       try propose(.alarm, body, reply, by: caller)
       return false
     }
-    let term = status.term.load(ordering: .relaxed)
-    do { try store.listAlarms(pin(), kind, term: term, into: &out) } catch { throw StatusError(error) }
+    let view = pin()
+    do { try store.listAlarms(view, kind, term: status.headerTerm(of: view), into: &out) } catch {
+      throw StatusError(error)
+    }
     return true
   }
 

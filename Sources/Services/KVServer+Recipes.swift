@@ -80,13 +80,8 @@ extension KVServer {
     into out: inout OutBuffer
   ) throws(StatusError) {
     var response = LeaderResponse()
-    response.header = recipes.header(view)
-    let oldest = try recipes.pairs(view, prefix, end, goesOn) { query in
-      query.target = .create
-      query.order = .ascend
-      query.limit = 1
-    }
-    guard let pair = oldest.first else { throw StatusError.noElectionLeader }
+    response.header = header(of: view)
+    guard let pair = try store.oldestPair(view, prefix, end, goesOn) else { throw StatusError.noElectionLeader }
     response.kv = pair
     response.encode(to: &out)
   }
@@ -135,13 +130,35 @@ extension KVServer {
   /// Cancels the parked calls of a closed connection.
   package func connectionClosed(_ reply: ReplyAddress) { recipes.post(.lost(CallID(reply).connection)) }
 
-  /// Proposes a transaction that the server built. It must contain a write.
-  func change(_ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?) throws(StatusError) {
-    var out = OutBuffer()
-    defer { out.free() }
-    let hasResponded = try recipes.withView { (view) throws(StatusError) in
-      try txn(body, pin: { view }, reply: reply, by: caller, into: &out)
+  /// Validates and proposes a write of the recipe thread, like a client's.
+  func propose(_ write: RecipeWrite, _ view: SnapshotView, reply: ReplyAddress, by caller: Caller?) throws(StatusError)
+  {
+    func with(_ body: [UInt8], _ propose: (UnsafeRawBufferPointer) throws(StatusError) -> Void) throws(StatusError) {
+      try body.withUnsafeBufferPointer { (buffer) throws(StatusError) in try propose(UnsafeRawBufferPointer(buffer)) }
     }
-    if hasResponded { throw StatusError(.internal, "needletail: a lock or election update contained no write") }
+    switch write {
+    case .grantLease(let ttl):
+      try with(LeaseGrantRequest(ttl: ttl, id: 0).encoded()) { (body) throws(StatusError) in
+        try grantLease(body, reply: reply, by: caller)
+      }
+    case .revokeLease(let id):
+      try with(LeaseRequest(id).encoded()) { (body) throws(StatusError) in
+        try revokeLease(body, view: view, reply: reply, by: caller)
+      }
+    case .delete(let key):
+      let request = key.withUnsafeBytes { key in
+        var request = DeleteRangeRequestView()
+        request.key = key
+        return request.encoded()
+      }
+      try with(request) { (body) throws(StatusError) in try deleteRange(body, view: view, reply: reply, by: caller) }
+    case .transaction(let request):
+      var out = OutBuffer()
+      defer { out.free() }
+      try with(request) { (body) throws(StatusError) in
+        guard try txn(body, pin: { view }, reply: reply, by: caller, into: &out) else { return }
+        throw StatusError(.internal, "needletail: a lock or election update contained no write")
+      }
+    }
   }
 }

@@ -10,7 +10,7 @@ extension KVServer {
   package func readUsers(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ view: SnapshotView, into out: inout OutBuffer
   ) throws(StatusError) {
-    let header = recipes.header(view)
+    let header = header(of: view)
     let table = status.users.table
     switch rpc {
     case .authStatus:
@@ -177,9 +177,7 @@ extension KVServer {
     case .none: throw StatusError.authenticationFailed
     case .jwt(let keys):
       var response = AuthenticateResponse()
-      response.header = ResponseHeader(
-        clusterID: store.identity.clusterID, memberID: store.identity.memberID,
-        raftTerm: status.term.load(ordering: .relaxed))
+      response.header = headerWithoutRevision
       response.token = try keys.token(request.name, revision: table.revision)
       sink.respond(reply, response)
     case .simple:

@@ -23,7 +23,5 @@ extension KVServer {
   package func delivered(_ item: StreamDelivery.Item) { delivered(eventCount: item.eventCount) }
 
   /// Reports the events of several items at once.
-  package func delivered(eventCount: Int) {
-    if eventCount > 0 { watch.figures.pendingEvents.wrappingSubtract(eventCount, ordering: .relaxed) }
-  }
+  package func delivered(eventCount: Int) { watch.delivered(eventCount: eventCount) }
 }

@@ -62,7 +62,7 @@ package final class KVServer: Service {
     deletions = DeletionGate(context, requestLimit: requestLimit)
     logins = PasswordThreads("logins", niceness: 5, sink: sink)
     passwords = PasswordThreads("passwords", niceness: 0, sink: sink)
-    recipes = RecipeThread(store, status: status, sink: sink, latch: context.latch, logger: context.logger)
+    recipes = RecipeThread(sink: sink, latch: context.latch, logger: context.logger)
     status.tokens.setIdleTime(seconds: users.tokenTTL)
   }
 
@@ -109,7 +109,7 @@ package final class KVServer: Service {
     query.cuts = cuts
     query.atOnce = atOnce
     query.prefersStream = true
-    query.term = status.term.load(ordering: .relaxed)
+    query.term = status.headerTerm(of: view)
     do { try store.range(view, query, into: &out) } catch { return try outcome(of: error) }
     return .appended
   }
@@ -129,20 +129,23 @@ package final class KVServer: Service {
 
   /// See `Store.appendStart`.
   package func appendStart(
-    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, into out: inout OutBuffer
+    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer, revision: UInt64, storedTerm: UInt64,
+    into out: inout OutBuffer
   ) throws(StatusError) -> UnsafeRawBufferPointer {
-    let term = status.term.load(ordering: .relaxed)
+    let term = status.headerTerm(stored: storedTerm, revision: revision)
     do { return try store.appendStart(key, record, revision: revision, term: term, to: &out) } catch {
       throw StatusError(error)
     }
   }
 
-  /// Appends the RangeResponse body of a plain get whose record was looked up.
+  /// Appends the RangeResponse body of a plain get whose record was looked up. `revision` and `storedTerm` are
+  /// words of the record's view.
   @inline(__always)
   package func append(
-    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, revision: UInt64, into out: inout OutBuffer
+    _ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer?, revision: UInt64, storedTerm: UInt64,
+    into out: inout OutBuffer
   ) throws(StatusError) {
-    let term = status.term.load(ordering: .relaxed)
+    let term = status.headerTerm(stored: storedTerm, revision: revision)
     do { try store.append(key, record, revision: revision, term: term, to: &out) } catch {
       throw StatusError(error)
     }
@@ -167,11 +170,12 @@ package final class KVServer: Service {
   package func rangeStream(_ body: UnsafeRawBufferPointer, _ form: RangeStream.Form) throws(StatusError) -> RangeStream
   {
     let request = try rangeRequest(body)
-    guard var query = RangeQuery(request) else { throw invalid(request) }
-    query.term = status.term.load(ordering: .relaxed)
+    guard let query = RangeQuery(request) else { throw invalid(request) }
     let reader: ReaderHandle
     do { reader = try store.database.makeReader() } catch { throw StatusError.tooManyLargeRanges }
-    do { return try RangeStream(store, reader, query, form) } catch { throw StatusError(error) }
+    do { return try RangeStream(store, reader, query, form, term: status.headerTerm(of:)) } catch {
+      throw StatusError(error)
+    }
   }
 
   @inline(__always)
@@ -219,10 +223,12 @@ package final class KVServer: Service {
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
     wakes: Bool = true, atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
-    let term = status.term.load(ordering: .relaxed)
-    if let gets = multiGet(body), store.read(pin(), gets, term: term, bytesMax: atOnce, into: &out) {
-      count(OperationCounts(reads: gets.count))
-      return true
+    if let gets = multiGet(body) {
+      let view = pin()
+      if store.read(view, gets, term: status.headerTerm(of: view), bytesMax: atOnce, into: &out) {
+        count(OperationCounts(reads: gets.count))
+        return true
+      }
     }
     if let write = GuardedWrite(body), txnOperationsMax > 0 {
       try propose(write, body, pin: pin, reply, by: caller, wakes: wakes)
@@ -240,7 +246,9 @@ package final class KVServer: Service {
     do throws(MVCCError) {
       try transaction.validate(operationsMax: txnOperationsMax, keyLimit: store.keyLimit)
       if transaction.isReadOnly {
-        count(try store.readTransaction(pin(), transaction, term: term, .inline(bytesMax: atOnce), into: &out))
+        let view = pin()
+        let term = status.headerTerm(of: view)
+        count(try store.readTransaction(view, transaction, term: term, .inline(bytesMax: atOnce), into: &out))
         return true
       }
     } catch {
@@ -282,9 +290,10 @@ package final class KVServer: Service {
   func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?, extraPlaces: Int = 0)
     throws(StatusError)
   {
-    let (store, term) = (store, status.term.load(ordering: .relaxed))
+    let store = store
     try reads.read(reply, extraPlaces: extraPlaces) { (view, goesOn, out) throws(StatusError) in
       try self.authorize(.txn, body, caller)
+      let term = self.status.headerTerm(of: view)
       let failure: MVCCError? = body.withUnsafeBytes { body in
         do throws(MVCCError) {
           if let transaction = try? Transaction(parsing: body) {

@@ -11,6 +11,15 @@ enum Mutant: String, CaseIterable, Sendable {
   case progressBeforeStart
   case progressOfUnseenCommit
   case notifiesLaggingWatcher
+  case cleanupComparesCreation
+  case adopterAlwaysCleansUp
+  case winsWithoutClaim
+  case winKeepsCleanup
+  case cancelledCallEnters
+  case observerReportsRewrite
+  case winsUnconfirmed
+  case headerHasCurrentTerm
+  case watchHasCurrentTerm
 }
 
 #if Mutants

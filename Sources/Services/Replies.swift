@@ -25,7 +25,7 @@ package final class Replies: ReplySink {
 
   private let clients: any ReplySink
   package let comparison = Worker<Response>("compare", niceness: 10)
-  let recipes = Worker<RecipeThread.Message>("recipes")
+  let recipes = Worker<RecipeCore.Message>("recipes")
   let logins: Logins
   private let inbox: MemberInbox
 

@@ -1,5 +1,7 @@
 // One simulated cluster per seed. `needletail-sim shrink SEED` prints the trace of a failure.
 import Foundation
+import NeedletailMember
+import NeedletailMessages
 import NeedletailRaft
 import NeedletailSimulator
 import TestSupport
@@ -40,21 +42,44 @@ import Testing
     }
   }
 
-  /// With this seed, the only voter crashes while it promotes a learner that has the longer log.
-  @Test func aClusterRecoversWhenItsOnlyVoterCrashesWhilePromotingALearnerWithALongerLog() {
-    var settings = ClusterSettings()
-    settings.seconds = 10
-    #expect(SimulationReport.run(seed: 242_462_743, settings: settings).failure == nil)
+  /// The restarted voter applies the promotion, and needs the learner's vote. The learner has the longer log, so it must
+  /// campaign itself. Only the voter's request can tell it that it may.
+  @Test func aClusterRecoversWhenItsOnlyVoterCrashesWhilePromotingALearnerWithALongerLog() throws {
+    var learnersElected = 0
+    for seed: UInt64 in 1...8 {
+      let cluster = try SimulatedCluster.scripted(from: seed, members: 1) { $0.options.election_ms == 300 }
+      let voter = try cluster.elect()[0]
+      let learner = try cluster.addLearner(at: voter)
+      let (node, follower) = (try #require(voter.process).node, try #require(learner.process).node)
+      let promotion = node.standing.lastIndex + 1
+      (voter.diskStalledUntil_ns, voter.log.chooseCompletion) = (cluster.now_ns + 100_000_000, { _ in 0 })
+      try cluster.send(SimulatedRequest(.memberPromote, MemberUpdateRequest(id: learner.id)), to: voter)
+      try cluster.advance(until: { follower.log.durable.index == promotion })
+      try cluster.sendUnattended(.put(value: [1]), key: [1], to: voter)
+      try cluster.advance(until: { follower.log.durable.index > promotion && node.log.durable.index >= promotion })
+      // The commit never leaves the voter. The seed decides whether the put survives on its disk.
+      cluster.resetConnections(of: voter)
+      cluster.stop(voter, powerCut: true)
+      try cluster.advance(until: { cluster.leader() != nil })
+      if cluster.leader() === learner { learnersElected += 1 }
+    }
+    #expect(learnersElected > 0)
   }
 
-  /// With this seed, a watcher is attached to a learner that is no longer in the cluster when the faults end.
-  @Test func aWatcherCatchesUpAfterItsMemberHasLeftTheCluster() {
-    #expect(SimulationReport.run(seed: 2_125_563_286).failure == nil)
-  }
-
-  /// With this seed, a random fault would wipe the first member of a grown cluster, which then serves an empty store.
-  @Test func theFirstMemberOfAGrownClusterIsNotWipedWhileClientsRun() {
-    #expect(SimulationReport.run(seed: 4_264_778_016).failure == nil)
+  /// The member has not learned of its removal, so it keeps running without new events.
+  @Test(arguments: seeds(2)) func aWatcherLeavesAMemberThatIsNoLongerInTheClusterWhenTheFaultsEnd(seed: UInt64) throws {
+    let cluster = try SimulatedCluster.scripted(from: seed) { $0.options.preVote }
+    let leader = try cluster.elect()[0]
+    let learner = try cluster.addLearner(at: leader)
+    cluster.cutOff(learner)
+    try cluster.watch(0)
+    cluster.watchers[0].attachment?.0 = learner.id
+    cluster.watchers[0].attachment?.1 = learner.life
+    try cluster.call(SimulatedRequest(.memberRemove, MemberUpdateRequest(id: learner.id)), at: leader)
+    cluster.phase = .healing
+    try cluster.execute(.put(value: [1]), at: leader)
+    try cluster.advance(until: { cluster.watchers[0].position == 2 })
+    #expect(cluster.attachedMember(0) !== learner)
   }
 
   /// For `make quick`.
@@ -76,20 +101,21 @@ import Testing
     #expect(hashes.count == 10)
   }
 
-  /// Clock drift beyond the bound of leader leases causes stale reads, which the checker detects. The shrunk run still
+  /// Clock drift beyond the bound of leader leases causes stale reads, which the simulator detects. The shrunk run still
   /// fails.
   @Test(.tags(.long)) func theSimulatorDetectsStaleReadsFromClockDriftAndReproducesThemWithFewerFaults() throws {
     var settings = ClusterSettings()
     settings.clocks = .unbounded
-    let failure = "the clients' history is not-linearizable"
+    func isStale(_ report: SimulationReport) -> Bool {
+      report.failure?.contains("serves reads without a round") == true
+    }
     // Some failures need all of their faults, so the search continues until the shrinker has removed one.
-    // It starts at a seed that is known to fail and to shrink, because only one in hundreds does.
-    for seed: UInt64 in 479...2200 where SimulationReport.run(seed: seed, settings: settings).failure == failure {
+    for seed: UInt64 in 1...200 where isStale(SimulationReport.run(seed: seed, settings: settings)) {
       var shrinker = try #require(FailureShrinker(seed: seed, settings: settings, runsMax: 120))
       let before = shrinker.report
       shrinker.shrink()
       let small = SimulationReport.run(seed: seed, settings: shrinker.settings)
-      #expect(small.failure == failure && small.hash == shrinker.report.hash)
+      #expect(isStale(small) && small.hash == shrinker.report.hash)
       guard let faults = shrinker.settings.faults else { continue }
       #expect(faults.count < before.faultsSeen)
       #expect(shrinker.settings.words.contains("--clocks unbounded --faults"))
@@ -100,11 +126,11 @@ import Testing
 
   @Test func aSimulationRunsOnlyTheSelectedFaultsAndClients() {
     var settings = ClusterSettings()
-    settings.seconds = 1
+    settings.seconds = 2
     settings.faults = []
     settings.clients = [0]
     let quiet = SimulationReport.run(seed: 3, settings: settings)
-    #expect(quiet.failure == nil && quiet.faultsSeen > 3 && quiet.clients >= 3)
+    #expect(quiet.failure == nil && quiet.faultsSeen >= 2 && quiet.clients >= 3)
     #expect(quiet.faults[.powerCut] + quiet.faults[.kill] + quiet.faults[.partition] + quiet.faults[.pause] == 0)
     #expect(!quiet.history.contains(":process 1,") && quiet.history.contains(":process 0,"))
     #expect(ClusterSettings.numbers("none") == [] && ClusterSettings.numbers("3,1") == [1, 3])

@@ -1,5 +1,6 @@
-// A lease expires while a client revokes it and grants its ID again. The expiry must not revoke the new lease.
+// The leader's expiries and checkpoints, beside the requests that they race with. None may end a lease early.
 
+import NeedletailMessages
 import NeedletailRaft
 import TestSupport
 import Testing
@@ -15,9 +16,7 @@ private struct Script {
   /// Elects a leader, and grants the leases with a TTL of one second.
   init(seed: UInt64, leases: ClosedRange<Int64>) throws {
     cluster = try SimulatedCluster.scripted(from: seed)
-    for member in cluster.members { try cluster.start(member) }
-    try cluster.advance(milliseconds: 2_000)
-    leader = try #require(cluster.leader())
+    leader = try cluster.elect()[0]
     process = try #require(leader.process)
     for lease in leases { try send(.grant(lease: lease, ttl: 1), to: leader) }
   }
@@ -77,5 +76,54 @@ struct LeaseRaceTests {
     #expect(cluster.oracle.leaseCount == 1)
     try cluster.advance(milliseconds: 4_000)
     #expect(cluster.oracle.leaseCount == 0 && script.process.leftover == nil)
+  }
+}
+
+struct LeaseCheckpointRaceTests {
+  /// Leases 1 and 2 have just been granted. The leader is the first member.
+  private func start(_ seed: UInt64, ttl: Int64) throws -> (cluster: SimulatedCluster, members: [SimulatedMember]) {
+    let cluster = try SimulatedCluster.scripted(from: seed) {
+      $0.options.leases.checkpoint_ms == 150 && $0.options.election_ms == 300 && $0.options.preVote && $0.leaseIDs > 1
+    }
+    let members = try cluster.elect()
+    for lease: Int64 in [1, 2] { try cluster.execute(.grant(lease: lease, ttl: ttl), at: members[0]) }
+    return (cluster, members)
+  }
+
+  private func ttl(of response: Response) throws -> Int64 {
+    try response.get().withUnsafeBytes { try LeaseResponse($0).ttl }
+  }
+
+  @Test(arguments: seeds(4)) func aCheckpointThatAnElectionHasLostLeavesNoTraceWhenItsLeaderReturns(seed: UInt64) throws
+  {
+    let (cluster, members) = try start(seed, ttl: 60)
+    try cluster.advance(milliseconds: 2_900)
+    cluster.cutOff(members[0])
+    try cluster.advance(milliseconds: 2_000)
+    #expect(try ttl(of: cluster.call(SimulatedRequest(renewing: 1), at: members[1])) == 60)
+    cluster.network.heal()
+    try cluster.execute(.put(value: [1]), at: members[0])
+    try cluster.transferLeadership(to: members[0])
+    #expect(try ttl(of: cluster.call(SimulatedRequest(.leaseTimeToLive, LeaseRequest(1)), at: members[0])) >= 59)
+  }
+
+  @Test(arguments: seeds(4)) func aCheckpointSkipsALeaseThatIsBeingReplaced(seed: UInt64) throws {
+    let (cluster, members) = try start(seed, ttl: 2)
+    cluster.stallDisks(milliseconds: 250)
+    for kind in [ClusterCommand.Kind.revoke(lease: 1), .grant(lease: 1, ttl: 600)] {
+      try cluster.sendUnattended(kind, to: members[0])
+    }
+    try cluster.advance(milliseconds: 600)
+    #expect(cluster.oracle.leases[1]?.ttl == 600 && cluster.faults[.leaseCheckpoint] > 0)
+  }
+
+  /// Only the first renewal has to undo a checkpoint. The simulator checks the order of the responses.
+  @Test(arguments: seeds(4), [0, 1]) func aRenewalThatUndoesACheckpointIsNotOvertaken(seed: UInt64, member: Int) throws
+  {
+    let (cluster, members) = try start(seed, ttl: 60)
+    try cluster.advance(milliseconds: 1_500)
+    try cluster.send(SimulatedRequest(renewing: 1), to: members[member])
+    #expect(try ttl(of: cluster.call(SimulatedRequest(renewing: 9), at: members[member])) == 0)
+    #expect(cluster.faults[.checkpointUndone] == 1)
   }
 }

@@ -91,6 +91,17 @@ import Testing
     #expect(huge.withUnsafeBytes { ConfigState(bytes: $0) } == nil)
   }
 
+  @Test func theHeaderOracleRejectsAHigherTermWithALowerRevision() throws {
+    var headers = HeaderOracle()
+    func check(term: UInt64, revision: Int64) throws {
+      try headers.check(ResponseHeader(clusterID: 1, memberID: 1, revision: revision, raftTerm: term))
+    }
+    for (term, revision) in [(2, 5), (3, 7), (2, 7), (2, 1), (3, 9)] as [(UInt64, Int64)] {
+      try check(term: term, revision: revision)
+    }
+    #expect(fails { try check(term: 3, revision: 6) } && fails { try check(term: 2, revision: 8) })
+  }
+
   // MARK: The store
 
   private func answer(_ revision: Int64) -> Result<[UInt8], StatusError> {

@@ -246,8 +246,9 @@ import Testing
     try follow(node, term: 5)
     var (proposals, effects) = (Proposals(incarnation: 1, timeout_ns: 1_000), Effects())
     defer { proposals.freeAll() }
-    proposals.hold(.leaseRevoke, [8, 1], term: 4, now_ns: 0, &effects)
     proposals.hold(.compact, [8, 1], now_ns: 0, &effects)
+    let isSubmitted = proposals.submitAtOnce([(.leaseRevoke, [8, 1])], to: node, now_ns: 0, &effects)
+    #expect(!isSubmitted)
     _ = proposals.submit(to: node, now_ns: 1, &effects)
     try node.work()
     let forwarded = node.output.messages.filter { $0.type == .propose }.flatMap(\.entries)

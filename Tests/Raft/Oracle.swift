@@ -86,10 +86,14 @@ struct Oracle {
     }
   }
 
-  /// A response is sent only after the state that it depends on is durable. A member votes once per term.
+  /// A response, and a leader's message, is sent only after the state that it depends on is durable. A member votes once
+  /// per term.
   mutating func checkDurable(_ message: Message, of member: Cluster.Member, _ members: [Cluster.Member]) throws {
     if message.reject { return }
     let storage = member.storage
+    if message.type == .append || message.type == .heartbeat, storage.hardState.term < message.term {
+      throw Violation("\(member.id) leads in term \(message.term), but stored \(storage.hardState)")
+    }
     if message.type == .voteResponse {
       let state = storage.hardState
       if state.term < message.term || (state.term == message.term && state.vote != message.to) {

@@ -34,19 +34,19 @@ import Testing
 
   @Test(arguments: [false, true]) mutating func anExpiryWaitsForARevocationInTheLog(isSigned: Bool) throws {
     let revocation = try entry(.leaseRevoke, LeaseRequest(1).encoded(), isSigned: isSigned)
-    let first = leases.takeExpired(after: [Entry(), revocation])
+    let first = leases.takeCommands(after: [Entry(), revocation], now_ns: Self.minute_ns).revocations
     #expect(first == [2])
     // The client's revocation fails, and the expiry of the other lease succeeds.
     leases.take([LeaseEvent(kind: .revoked, id: 2, number: 0)], now_ns: Self.minute_ns)
     findExpired(now_ns: 2 * Self.minute_ns)
-    let second = leases.takeExpired(after: [])
+    let second = leases.takeCommands(after: [], now_ns: Self.minute_ns).revocations
     #expect(second == [1])
   }
 
   @Test mutating func aLeaseThatIsGrantedAgainBeforeItsExpiryIsProposedSurvives() {
     let events = [LeaseEvent(kind: .revoked, id: 1, number: 0), LeaseEvent(kind: .granted, id: 1, number: 5)]
     leases.take(events, now_ns: Self.minute_ns)
-    let expired = leases.takeExpired(after: [])
+    let expired = leases.takeCommands(after: [], now_ns: Self.minute_ns).revocations
     #expect(expired == [2])
   }
 
@@ -55,7 +55,7 @@ import Testing
     // A TTL of 5 and the ID 1.
     let grant = try entry(.leaseGrant, [0x08, 5, 0x10, 1])
     #expect(grant.withBytes(Command.lease(changedBy:)) == 1)
-    let expired = leases.takeExpired(after: [grant])
+    let expired = leases.takeCommands(after: [grant], now_ns: Self.minute_ns).revocations
     #expect(expired.sorted() == [1, 2])
   }
 }

@@ -210,7 +210,7 @@ extension RunningNode {
     #expect(table.expired(now_ns: second, most: 9_999).count == 15)
     #expect(table.expired(now_ns: second, most: 9_999).isEmpty, "each is proposed once")
     #expect(table.renew(50, now_ns: second) == nil, "what is being revoked can't be renewed")
-    #expect(table.renew(49, now_ns: second)?.ttl == 50)
+    #expect(table.renew(49, now_ns: second) == 50)
     // A renewal moves the deadline, and a revocation removes it. An expiry that had no effect is retried.
     table.revoked(48)
     let late = table.expired(now_ns: 50 * second, most: 9_999)
@@ -224,8 +224,9 @@ extension RunningNode {
     #expect(table.timeToLive(1, now_ns: 0)?.remaining == 11)
     #expect(table.remaining(1, longerThan: 50, now_ns: second / 2) == 11)
     #expect(table.remaining(1, longerThan: 100, now_ns: 0) == nil)
-    #expect(table.renew(1, now_ns: second)?.hadCheckpoint == true)
-    #expect(table.renew(1, now_ns: second)?.hadCheckpoint == false)
+    // Only the log undoes a checkpoint.
+    #expect(table.renew(1, now_ns: second) == 100)
+    #expect(table.checkpoint(of: 1) == 10)
     #expect(table.expired(now_ns: 100 * second, most: 1).isEmpty && table.expired(now_ns: 101 * second, most: 1) == [1])
   }
 
@@ -267,8 +268,8 @@ extension RunningNode {
     ] {
       table.grant(id, ttl: ttl, now_ns: 1 << 60)
     }
-    #expect(table.renew(.max, now_ns: 1 << 61)?.ttl == .max)
-    #expect(table.renew(.min, now_ns: 1 << 61)?.ttl == 18_446_744_073)
+    #expect(table.renew(.max, now_ns: 1 << 61) == .max)
+    #expect(table.renew(.min, now_ns: 1 << 61) == 18_446_744_073)
     #expect(
       table.ids.sorted().filter { table.remaining($0, longerThan: 1, now_ns: 1 << 61) != nil } == [.min, -1, .max])
     #expect(table.timeToLive(.max, now_ns: 1 << 61)?.remaining == Int64((UInt64.max - 1 << 61) / 1_000_000_000))
@@ -311,7 +312,7 @@ extension RunningNode {
         table.revoked(id)
         due[id] = nil
       case 4:
-        if let (ttl, _) = table.renew(id, now_ns: now) { due[id] = now + UInt64(ttl) * second }
+        if let ttl = table.renew(id, now_ns: now) { due[id] = now + UInt64(ttl) * second }
       default:
         let over = due.filter { $0.value <= now }.map(\.key).sorted()
         #expect(table.expired(now_ns: now, most: .max).sorted() == over)

@@ -101,8 +101,9 @@ private func unknown(_ text: String) -> NodeResponse {
     let leases = try callers.map { try $0.grant() }
     let first = try callers[0].lock("n", leases[0])
     #expect(first.key == hex("n", leases[0]) && first.header.revision == 2)
-    // The session already holds the lock, so a second request changes nothing.
-    #expect(try callers[0].lock("n", leases[0]) == first)
+    // The session already holds the lock. A second request only writes its key again.
+    #expect(try callers[0].lock("n", leases[0]).key == first.key)
+    #expect(try callers[0].keys("n/").map { [$0.createRevision, $0.modRevision, $0.lease] } == [[2, 3, leases[0]]])
     // The other callers queue in arrival order.
     var waiting: [UInt32] = []
     for at in 1..<4 {
@@ -116,7 +117,7 @@ private func unknown(_ text: String) -> NodeResponse {
       #expect(try Set(callers[0].keys("n/").map(\.lease)) == Set(leases[at...]))
     }
     // Unlocking a missing key, or locking another name, affects no other caller.
-    #expect(try callers[0].unlock(Bytes("nothing".utf8)).header?.revision == 8)
+    #expect(try callers[0].unlock(Bytes("nothing".utf8)).header?.revision == 9)
     #expect(try callers[0].lock("", leases[0]).key == hex("", leases[0]))
     #expect(eventually { server.node.watch.figures.watchers.load(ordering: .relaxed) == 0 })
     server.stop()
@@ -184,32 +185,32 @@ private func unknown(_ text: String) -> NodeResponse {
     // The observer is on another connection. If it began later, it would miss the first value.
     var seen = [try watcher.read(watcher.response(observing)) { try LeaderResponse($0) }]
     // A second campaign of the same session publishes its new value. The header is that of the transaction that found
-    // the key.
-    #expect(try caller.campaign("e", leases[0], "v2").header.revision == 2)
+    // the key and wrote it again, which the observer does not see.
     #expect(try caller.campaign("e", leases[0], "v2").header.revision == 3)
+    #expect(try caller.campaign("e", leases[0], "v2").header.revision == 5)
     let led = try caller.read(caller.call(.leader, nameBody("e"))) { try LeaderResponse($0) }
-    #expect(led.kv.value == Bytes("v2".utf8) && led.kv.createRevision == 2 && led.header.revision == 3)
+    #expect(led.kv.value == Bytes("v2".utf8) && led.kv.createRevision == 2 && led.header.revision == 5)
     let waiting = try candidate.send(.campaign, campaignBody("e", leases[1], "w"))
     #expect(try eventually { try caller.keys("e/").count == 2 })
     let shown = try caller.call(.proclaim, LeaderKeyRequest(first.leader, value: Bytes("v3".utf8)).encoded())
-    #expect(try caller.read(shown) { try HeaderResponse($0) }.header?.revision == 5)
+    #expect(try caller.read(shown) { try HeaderResponse($0) }.header?.revision == 7)
     // With lease 0, the value is published under a new lease, as in etcd.
     var anonymous = first.leader
     anonymous.lease = 0
     #expect(try caller.call(.proclaim, LeaderKeyRequest(anonymous, value: Bytes("v4".utf8)).encoded()).status == .ok)
     #expect(try caller.keys("e/").first.map { $0.lease != leases[0] && $0.lease != 0 } == true)
     let gone = try caller.call(.resign, LeaderKeyRequest(first.leader).encoded())
-    #expect(try caller.read(gone) { try HeaderResponse($0) }.header?.revision == 7)
+    #expect(try caller.read(gone) { try HeaderResponse($0) }.header?.revision == 9)
     let second = try candidate.read(candidate.response(waiting)) { try CampaignResponse($0) }
-    #expect(second.leader.key == hex("e", leases[1]) && second.header.revision == 4 && second.leader.revision == 4)
+    #expect(second.leader.key == hex("e", leases[1]) && second.header.revision == 6 && second.leader.revision == 6)
     #expect(try candidate.call(.resign, LeaderKeyRequest(second.leader).encoded()).status == .ok)
     _ = try caller.campaign("e", leases[0], "again")
     while seen.last?.kv.value != Bytes("again".utf8) {
       seen.append(try watcher.read(watcher.response(observing)) { try LeaderResponse($0) })
     }
     #expect(seen.map { String(decoding: $0.kv.value, as: UTF8.self) } == ["v", "v2", "v3", "v4", "w", "again"])
-    #expect(seen.map(\.kv.modRevision) == [2, 3, 5, 6, 4, 9])
-    #expect(seen[4].header.revision >= 7 && seen[5].header.revision >= 9)
+    #expect(seen.map(\.kv.modRevision) == [2, 4, 7, 8, 6, 11])
+    #expect(seen[4].header.revision >= 9 && seen[5].header.revision >= 11)
     // Ending the stream removes the observer.
     try watcher.socket.send(frame(Caller.Method.observe.rawValue, [], stream: observing, flags: FrameFlags.endOfStream))
     let (header, _) = try watcher.socket.frame()

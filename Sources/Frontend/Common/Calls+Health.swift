@@ -1,15 +1,14 @@
 // The member's status and health, shared by all frontends.
 import NeedletailMVCC
 import NeedletailMessages
+import NeedletailServices
 
 extension Calls {
   mutating func status() -> StatusResponse {
     let node = server.status
     let identity = server.store.identity
     var response = StatusResponse()
-    response.header = ResponseHeader(
-      clusterID: identity.clusterID, memberID: identity.memberID,
-      revision: Int64(clamping: view().word(StoreWord.revision)), raftTerm: node.term.load(ordering: .relaxed))
+    response.header = node.header(of: view(), identity)
     response.version = Version.compatible
     response.dbSize = Int64(clamping: context.figures.sizes.fileBytes)
     // Never report 0 for this field or the two Raft indexes. JSON omits zero values, and etcd's clients expect these

@@ -11,6 +11,7 @@ struct FoundGet {
   /// Nil if the key does not exist.
   let record: UnsafeRawBufferPointer?
   let revision: UInt64
+  let storedTerm: UInt64
 
   /// The record, if it is worth sending by reference.
   @inline(__always) var largeRecord: UnsafeRawBufferPointer? {
@@ -35,6 +36,7 @@ struct GetGroup<Request> {
   private let records = UnsafeMutablePointer<UnsafeRawBufferPointer?>.allocate(capacity: getGroupLimit)
   private(set) var count = 0
   private var revision: UInt64 = 0
+  private var storedTerm: UInt64 = 0
 
   func free() {
     requests.deallocate()
@@ -45,7 +47,9 @@ struct GetGroup<Request> {
   subscript(i: Int) -> Request { requests[i] }
 
   /// Valid after `find`.
-  func found(_ i: Int) -> FoundGet { FoundGet(key: keys[i], record: records[i], revision: revision) }
+  func found(_ i: Int) -> FoundGet {
+    FoundGet(key: keys[i], record: records[i], revision: revision, storedTerm: storedTerm)
+  }
 
   mutating func removeAll() { count = 0 }
 
@@ -67,7 +71,7 @@ struct GetGroup<Request> {
     guard count > 1, !calls.isMemoryShort, !calls.disk.policy.checksGets else { return false }
     // Pin in a separate statement. With `calls.view()` as an argument below, Swift would retain `calls.server`.
     let view = calls.view()
-    revision = view.word(StoreWord.revision)
+    (revision, storedTerm) = (view.word(StoreWord.revision), view.word(StoreWord.appliedTerm))
     return calls.server.find(
       view, UnsafeBufferPointer(start: keys, count: count), into: records)
   }
@@ -84,7 +88,9 @@ extension Calls {
     let view = _slowPath(disk.policy.checksGets) ? readView() : view()
     var record: UnsafeRawBufferPointer?
     guard server.find(view, get.key, into: &record) else { return nil }
-    return FoundGet(key: get.key, record: record, revision: view.word(StoreWord.revision))
+    return FoundGet(
+      key: get.key, record: record, revision: view.word(StoreWord.revision),
+      storedTerm: view.word(StoreWord.appliedTerm))
   }
 
   /// Like `respond`, but stops before the record's fields and returns them. `Store.getEnd` must follow them.
@@ -94,7 +100,8 @@ extension Calls {
     stream: UInt32
   ) throws(StatusError) -> UnsafeRawBufferPointer {
     if isAuthEnabled { try authorizeRange(body, connection, stream: stream) }
-    return try server.appendStart(found.key, record, revision: found.revision, into: &connection.pointee.output)
+    return try server.appendStart(
+      found.key, record, revision: found.revision, storedTerm: found.storedTerm, into: &connection.pointee.output)
   }
 
   /// Like `respond`, for a get that has been looked up already.
@@ -103,7 +110,8 @@ extension Calls {
     _ found: FoundGet, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) -> CallOutcome {
     if _slowPath(isAuthEnabled) { try authorizeRange(body, connection, stream: stream) }
-    try server.append(found.key, found.record, revision: found.revision, into: &connection.pointee.output)
+    try server.append(
+      found.key, found.record, revision: found.revision, storedTerm: found.storedTerm, into: &connection.pointee.output)
     return .responded
   }
 }

@@ -11,11 +11,23 @@ struct FirstContact {
   /// The wait is bounded, so that a quorum can bootstrap without the other members. Raft's ticks wake the core for it.
   private let deadline_ns: UInt64
   private(set) var isWaiting: Bool
+  private var mustWarnOfFlags: Bool
 
   init(_ recovered: Recovered, _ options: ConsensusOptions, now_ns: UInt64) {
     emptyIndex = recovered.isEmptyMember ? recovered.opened.entries.lastIndex : nil
     deadline_ns = now_ns + options.peerTimeout_ns
     isWaiting = emptyIndex != nil && !mutant(.votesBeforeContact)
+    mustWarnOfFlags = recovered.flagsBootstrapAlone && !mutant(.bootstrapFlagsUnreported)
+  }
+
+  /// The first member of a grown cluster has no peers in its flags, so after a wipe it would wait for none. Only its
+  /// flags can prevent that. Warns once in each process.
+  mutating func warnOfFlags(hasOthers: Bool, _ effects: inout Effects) {
+    guard hasOthers, exchange(&mustWarnOfFlags, with: false) else { return }
+    effects.log(
+      .warning,
+      "this member's cluster has other members, but with an empty data directory its flags would start a new cluster "
+        + "of one: add --initial-cluster-state existing to its flags")
   }
 
   func isEmpty(_ node: RaftNode) -> Bool { node.standing.lastIndex == emptyIndex }

@@ -21,36 +21,42 @@ struct Leases {
     case confirming(round: UInt64, since_ns: UInt64)
   }
 
-  private static var undoing: UInt64 { .max }
+  /// What the leader derives from its table for the log, in one turn.
+  struct Commands {
+    var revocations: [Int64] = []
+    var part: [LeaseCheckpoint] = []
+    /// The leases whose renewals wait, and those among them whose checkpoint is undone. The others are being revoked.
+    var undos: (waiting: [Int64], logged: [Int64]) = ([], [])
+
+    /// A remaining TTL of 0 undoes a checkpoint.
+    var checkpoint: LeaseCheckpointRequest? {
+      let all = undos.logged.map { LeaseCheckpoint(id: $0, remainingTTL: 0) } + part
+      return all.isEmpty ? nil : LeaseCheckpointRequest(all)
+    }
+  }
+
   static var waitingMax: Int { 1 << 18 }
-  /// Bounds of one turn, so that heartbeats are not delayed.
+  /// The bound of one turn, so that heartbeats are not delayed.
   private static var heapStepsMax: Int { 4_096 }
-  private static var checkpointsMax: Int { 1_000 }
 
   private let options: ConsensusOptions
   private var table: LeaseTable
   private var waiting: [Waiter] = []
   private var scan = ExpiryScan()
   /// Maps a lease to the index of its grant or revocation that is committed but not yet reported as applied. Clients
-  /// may already have seen that entry's result. The value is `undoing` for an entry that undoes a checkpoint, because
-  /// its index is unknown.
+  /// may already have seen that entry's result.
   private var unsettled: [Int64: UInt64] = [:]
   /// The arrival times of the requests that are being authorized.
   private var authorizing: [UInt64] = []
   var listings = LeaseListings()
   private var expiry = Expiry.idle(until_ns: 0)
   /// Expired leases whose revocation is proposed in the next turn.
-  private var expired: [Int64] = []
-  private var checkpointDue_ns: UInt64
-  /// Leases that the checkpoint in progress has not reached.
-  private var uncheckpointed: [Int64] = []
-  /// The checkpoint's next part is proposed when the previous one has been applied, so that writes never queue behind
-  /// many. In case that part is lost, the next is also due at this time.
-  private var nextPart_ns: UInt64 = 0
+  private(set) var expired: [Int64] = []
+  private var checkpoints: LeaseCheckpoints
 
   init(_ table: LeaseTable, _ options: ConsensusOptions, now_ns: UInt64) {
     (self.table, self.options) = (table, options)
-    checkpointDue_ns = now_ns + options.leases.checkpoint_ms * 1_000_000
+    checkpoints = LeaseCheckpoints(interval_ms: options.leases.checkpoint_ms, now_ns: now_ns)
     restart(now_ns: now_ns)
   }
 
@@ -58,7 +64,7 @@ struct Leases {
   /// Without leases and requests, a turn has nothing to do here.
   var isUnused: Bool { isIdle && table.count == 0 }
   var hasExpired: Bool { !expired.isEmpty }
-  var hasWaiting: Bool { !waiting.isEmpty || !listings.isEmpty }
+  var hasWaiting: Bool { !waiting.isEmpty || !listings.isEmpty || checkpoints.awaitsApply }
   /// A new request need not wait for an earlier request or an unapplied entry.
   var isSettled: Bool { waiting.isEmpty && unsettled.isEmpty }
 
@@ -72,7 +78,7 @@ struct Leases {
       case .idle(let until_ns): max(until_ns, first_ns)
       case .confirming(_, let since_ns): since_ns + options.requestTimeout_ns
       }
-    return earlier(requests_ns, min(expiry_ns, uncheckpointed.isEmpty ? checkpointDue_ns : nextPart_ns))
+    return earlier(requests_ns, earlier(expiry_ns, checkpoints.nextDeadline_ns))
   }
 
   // MARK: The log
@@ -81,8 +87,16 @@ struct Leases {
   mutating func restart(with loaded: LeaseTable? = nil, now_ns: UInt64) {
     if let loaded { (table, unsettled, listings.lastChange) = (loaded, [:], 0) }
     table.restart(from_ns: now_ns + options.leases.grace_ms * 1_000_000)
-    (expiry, expired, uncheckpointed) = (.idle(until_ns: 0), [], [])
+    endLeadership()
   }
+
+  /// Drops all that this member has decided as the leader, and that is not applied.
+  mutating func endLeadership() {
+    (expiry, expired) = (.idle(until_ns: 0), [])
+    checkpoints.endLeadership()
+  }
+
+  func appliedCheckpoint(of lease: Int64) -> Int64? { table.checkpoint(of: lease) }
 
   /// Requests must see the grants and revocations among these entries. With other voters, the ReadIndex round of a
   /// request about one lease ensures that. A sole voter runs no rounds, and neither does a listing.
@@ -101,18 +115,14 @@ struct Leases {
       case .revoked:
         table.revoked(event.id)
         if hasExpired { expired.removeAll { $0 == event.id } }
-      case .checkpointed:
-        table.checkpointed(event.id, remaining: event.number)
-        if event.number > 0 { nextPart_ns = 0 }
+      case .checkpointed: table.checkpointed(event.id, remaining: event.number)
       }
-      if event.number == 0 { endUndoing(event.id) }
     }
   }
 
-  private mutating func endUndoing(_ lease: Int64) { if unsettled[lease] == Self.undoing { unsettled[lease] = nil } }
-
   mutating func applied(through index: UInt64) {
     if !unsettled.isEmpty { unsettled = unsettled.filter { $0.value > index } }
+    checkpoints.applied(through: index)
   }
 
   // MARK: Requests
@@ -130,23 +140,23 @@ struct Leases {
   /// The requests whose round is granted.
   mutating func takeConfirmed(round: UInt64) -> [MemberRequest] {
     guard let first = waiting.first, first.round <= round else { return [] }
-    return waiting.remove { [unsettled] in $0.round <= round && unsettled[$0.lease] == nil }.map(\.request)
+    let confirmed = waiting.remove { [unsettled, checkpoints] in
+      $0.round <= round && unsettled[$0.lease] == nil && !checkpoints.isUndoing($0.lease)
+    }
+    return confirmed.map(\.request)
   }
 
-  mutating func takeAll() -> [MemberRequest] {
-    for waiter in waiting { endUndoing(waiter.lease) }
-    return waiting.remove { _ in true }.map(\.request)
-  }
+  mutating func takeAll() -> [MemberRequest] { waiting.remove { _ in true }.map(\.request) }
 
   mutating func beginAuthorizing(_ request: MemberRequest) { authorizing.append(request.received_ns) }
 
   mutating func endAuthorizing() { authorizing.removeFirst() }
 
-  /// Responds to a keep-alive or time-to-live request, or returns a command to propose first. `canPropose` is false if
-  /// the disk is full.
+  /// Responds to a keep-alive or time-to-live request. Returns false if it waits for a command that the next turn must
+  /// propose. `canPropose` is false if the disk is full.
   mutating func serve(
     _ request: MemberRequest, _ header: ResponseHeader, canPropose: Bool, now_ns: UInt64, _ effects: inout Effects
-  ) -> LeaseCheckpointRequest? {
+  ) -> Bool {
     let asked = (try? request.parsed { try LeaseRequest($0) }) ?? LeaseRequest()
     var response = LeaseResponse()
     (response.header, response.id) = (header, asked.id)
@@ -158,24 +168,26 @@ struct Leases {
       } else {
         effects.respond(to: request.reply, response.encoded())
       }
-      return nil
+      return true
     }
     // A lease that has expired, or is being revoked, gets a TTL of 0.
-    let renewal = table.renew(asked.id, received_ns: request.received_ns, now_ns: now_ns)
-    response.ttl = renewal?.ttl ?? 0
-    // `renew` has cleared the checkpoint. Mark it again, because the store keeps it until the entry that undoes it is
-    // applied.
-    if renewal?.hadCheckpoint == true { table.checkpointed(asked.id, remaining: response.ttl) }
-    guard renewal?.hadCheckpoint == true, canPropose else {
-      if renewal != nil { effects.append(.record(.leaseRenewed)) }
-      effects.respond(to: request.reply, response.encoded())
-      return nil
+    let ttl = table.renew(asked.id, received_ns: request.received_ns, now_ns: now_ns) ?? 0
+    // The next leader would give the lease only a checkpoint's remaining time.
+    let proposed = mutant(.renewalIgnoresProposedCheckpoint) ? nil : checkpoints.proposedTTL(of: asked.id)
+    response.ttl = min(ttl, table.checkpoint(of: asked.id) ?? ttl, proposed ?? ttl)
+    if response.ttl < ttl, canPropose {
+      checkpoints.undo(asked.id)
+      guard mutant(.renewalPrecedesUndo) else {
+        add(request, round: 0, &effects)
+        return false
+      }
+      response.ttl = ttl
     }
-    // The response waits for the returned command, which undoes the checkpoint. Until it is applied, a new leader would
-    // give the lease only the checkpoint's remaining time.
-    unsettled[asked.id] = Self.undoing
-    add(request, round: 0, &effects)
-    return LeaseCheckpointRequest([LeaseCheckpoint(id: asked.id, remainingTTL: 0)])
+    // On a full disk the lease is still renewed, but the response promises only what the log ensures.
+    if mutant(.fullDiskPromisesWholeTTL) { response.ttl = ttl }
+    if ttl > 0 { effects.append(.record(.leaseRenewed)) }
+    effects.respond(to: request.reply, response.encoded())
+    return true
   }
 
   /// Serves the waiting requests for the list of leases. All requests of a turn share one copy of the table.
@@ -191,7 +203,6 @@ struct Leases {
     listings.expire(now_ns: now_ns, &effects)
     guard scan.begin(now_ns) else { return }
     for waiter in waiting.remove(where: { $0.request.deadline_ns <= now_ns }) {
-      endUndoing(waiter.lease)
       effects.reject(waiter.request.reply, .timedOut)
     }
     for waiter in waiting { scan.keep(waiter.request.deadline_ns, now_ns) }
@@ -226,15 +237,29 @@ struct Leases {
     expiry = .idle(until_ns: goesOn ? now_ns : now_ns + options.leases.tick_ms * 1_000_000)
   }
 
-  /// The leases whose revocations may directly follow the `unapplied` entries in the log.
+  // MARK: The leader's commands
+
+  /// It is `mutating` only to keep the compiler from copying the whole struct for the call.
+  mutating func hasCommands(now_ns: UInt64) -> Bool {
+    hasExpired || checkpoints.hasUndos || (table.count > 0 && checkpoints.isDue(now_ns: now_ns))
+  }
+
+  /// The commands that may directly follow the `unapplied` entries in the log. The caller must pass them to `appended`,
+  /// `dropped` or `lackedSpace` in the same turn.
   ///
-  /// If one of those entries revokes a lease, a later one may grant its ID again, and a second revocation would end the
-  /// new lease early. Such a lease is kept, in case the first revocation fails.
-  mutating func takeExpired(after unapplied: [Entry]?) -> [Int64] {
-    let revoked = unapplied.map { Set($0.compactMap { $0.withBytes(Self.lease(revokedBy:)) }) } ?? Set(expired)
-    for lease in expired where revoked.contains(lease) { keep(lease) }
+  /// They skip the leases that one of those entries revokes. A later entry may grant the ID again, and a revocation or a
+  /// checkpoint would then end the new lease early.
+  mutating func takeCommands(after unapplied: @autoclosure () -> [Entry]?, now_ns: UInt64) -> Commands {
+    let (undos, part) = (checkpoints.takeUndos(), checkpoints.takePart(of: table, now_ns: now_ns))
+    guard hasExpired || !undos.isEmpty || !part.isEmpty else { return Commands() }
+    let revoked = unapplied().map { Set($0.compactMap { $0.withBytes(Self.lease(revokedBy:)) }) }
+    func survives(_ lease: Int64) -> Bool { revoked?.contains(lease) == false }
+    // That revocation may fail, so an expired lease stays due.
+    for lease in expired where !survives(lease) { table.revocationFailed(lease) }
     defer { expired = [] }
-    return expired.filter { !revoked.contains($0) || mutant(.expiryIgnoresLog) }
+    return Commands(
+      revocations: expired.filter { survives($0) || mutant(.expiryIgnoresLog) },
+      part: part.filter { survives($0.id) || mutant(.checkpointIgnoresLog) }, undos: (undos, undos.filter(survives)))
   }
 
   private static func lease(revokedBy bytes: UnsafeRawBufferPointer) -> Int64? {
@@ -242,32 +267,31 @@ struct Leases {
     return lease
   }
 
-  /// Keeps a lease whose revocation could not be proposed. The revocation is retried later.
-  mutating func keep(_ lease: Int64) { table.revocationFailed(lease) }
+  /// `index` is the end of the log.
+  mutating func appended(_ commands: Commands, through index: UInt64) {
+    checkpoints.appended(commands.part, undos: commands.undos.waiting, through: index)
+    guard mutant(.checkpointRecordedAtProposal) else { return }
+    for checkpoint in commands.part { table.checkpointed(checkpoint.id, remaining: checkpoint.remainingTTL) }
+  }
 
-  /// The next part of the periodic checkpoint of remaining TTLs.
-  mutating func nextCheckpoint(now_ns: UInt64) -> LeaseCheckpointRequest? {
-    if uncheckpointed.isEmpty {
-      guard now_ns >= checkpointDue_ns else { return nil }
-      checkpointDue_ns = now_ns + options.leases.checkpoint_ms * 1_000_000
-      (uncheckpointed, nextPart_ns) = (table.ids, 0)
+  /// Raft accepts no proposal now. The revocations and the undos are retried, and the periodic checkpoint skips the part.
+  mutating func dropped(_ commands: Commands) {
+    for lease in commands.revocations { table.revocationFailed(lease) }
+    checkpoints.retry(undos: commands.undos.waiting)
+  }
+
+  mutating func lackedSpace(for commands: Commands, _ effects: inout Effects) {
+    let why = StatusError.noSpace.message
+    for lease in commands.revocations {
+      table.revocationFailed(lease)
+      effects.log(.warning, "failed to revoke lease", ["id": "\(lease)", "why": why])
     }
-    guard now_ns >= nextPart_ns else { return nil }
-    let longerThan = Int64(clamping: options.leases.checkpoint_ms / 1_000)
-    var checkpoints: [LeaseCheckpoint] = []
-    for _ in 0..<Self.checkpointsMax {
-      guard let id = uncheckpointed.popLast() else { break }
-      guard let remaining = table.remaining(id, longerThan: longerThan, now_ns: now_ns) else { continue }
-      // Record the checkpoint before it is applied, so that a renewal in between undoes it.
-      table.checkpointed(id, remaining: remaining)
-      checkpoints.append(LeaseCheckpoint(id: id, remainingTTL: remaining))
-    }
-    guard !checkpoints.isEmpty else { return nil }
-    nextPart_ns = now_ns + options.requestTimeout_ns
-    return LeaseCheckpointRequest(checkpoints)
+    if !commands.part.isEmpty { effects.log(.warning, "failed to checkpoint leases", ["why": why]) }
+    checkpoints.giveUp(undos: commands.undos.waiting)
   }
 
   func checkInvariants() {
+    checkpoints.checkInvariants()
     precondition(table.count == table.heapCount)
     precondition(waiting.isEmpty || scan.due_ns != nil, "a request has no deadline")
   }

@@ -62,15 +62,19 @@ extension MemberCore {
     case .snapshot where message.snapshot?.index ?? 0 > node.standing.committed:
       snapshots.offered(by: message.from, now_ns: now_ns, &effects)
     case .snapshot: break
+    case .propose where !peerProposals.admit(message, until: deadline_ns(of: message), node): break
     default: do { try node.step(message) } catch { stepFailed(message, error, &effects) }
     }
     lifecycle.noteLeaderCommit(in: message, leader: node.standing.leader)
   }
 
+  private mutating func deadline_ns(of proposal: Message) -> UInt64 {
+    now_ns + min(proposal.remaining_ns ?? .max, options.requestTimeout_ns)
+  }
+
   private mutating func stepFailed(_ message: Message, _ error: RaftError, _ effects: inout Effects) {
     if case .proposalDropped = error, message.type == .propose {
-      let remaining_ns = min(message.remaining_ns ?? .max, options.requestTimeout_ns)
-      return proposals.postpone(message, until: now_ns + remaining_ns, node)
+      return peerProposals.postpone(message, until: deadline_ns(of: message), node)
     }
     // A heartbeat's commit index never exceeds what this member has acknowledged. If it is beyond the log's end,
     // acknowledged entries were lost.

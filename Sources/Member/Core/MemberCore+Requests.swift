@@ -3,6 +3,16 @@ import NeedletailMessages
 import NeedletailRaft
 
 extension MemberCore {
+  /// Takes a request of this member's own client.
+  mutating func admit(_ request: consuming MemberRequest, _ effects: inout Effects) {
+    if request.rpc == .leaseKeepAlive, !mutant(.reordersRenewals) { request.reply = renewals.admit(request.reply) }
+    route(request, &effects)
+  }
+
+  mutating func orderRenewals(_ effects: inout Effects) {
+    effects.list = renewals.order(effects.list) { if case .respond(let reply, _, _) = $0 { reply } else { nil } }
+  }
+
   mutating func route(_ request: MemberRequest, _ effects: inout Effects) {
     let isLeader = node.standing.role == .leader
     switch request.rpc {
@@ -56,7 +66,7 @@ extension MemberCore {
   private func header(revision: UInt64 = 0) -> ResponseHeader {
     ResponseHeader(
       clusterID: identity.clusterID, memberID: identity.memberID, revision: Int64(clamping: revision),
-      raftTerm: max(1, node.standing.term))
+      raftTerm: max(1, store.term))
   }
 
   // MARK: Members
@@ -110,25 +120,18 @@ extension MemberCore {
     }
     leases.findExpired(round: round, now_ns: now_ns)
     if leases.hasExpired { needsTurn = true }
-    if let checkpoint = leases.nextCheckpoint(now_ns: now_ns), !proposeAsLeader(checkpoint, &effects) {
-      effects.log(.warning, "failed to checkpoint leases", ["why": StatusError.noSpace.message])
-    }
   }
 
-  /// The revocations are not held like other proposals, because no entry may come between the check and their append.
-  mutating func revokeExpiredLeases(_ effects: inout Effects) {
-    let expired = leases.takeExpired(after: node.raft.unappliedEntries)
-    guard let term = leadership.ledTerm else { return }
-    let commands = expired.map { command(.leaseRevoke, LeaseRequest($0)) }
-    if hasSpace, proposals.submitAtOnce(commands, term: term, to: node, now_ns: now_ns, &effects) {
-      for _ in expired { effects.append(.record(.leaseExpired)) }
-      return
-    }
-    for lease in expired {
-      leases.keep(lease)
-      if hasSpace { continue }
-      effects.log(.warning, "failed to revoke lease", ["id": "\(lease)", "why": StatusError.noSpace.message])
-    }
+  /// These commands are not held like other proposals, because no entry may come between their check and their append.
+  mutating func proposeLeaseCommands(_ effects: inout Effects) {
+    let node = node
+    let batch = leases.takeCommands(after: node.raft.unappliedEntries, now_ns: now_ns)
+    var commands = batch.revocations.map { command(.leaseRevoke, LeaseRequest($0)) }
+    if let checkpoint = batch.checkpoint { commands.append(command(.leaseCheckpoint, checkpoint)) }
+    guard hasSpace else { return leases.lackedSpace(for: batch, &effects) }
+    guard proposals.submitAtOnce(commands, to: node, now_ns: now_ns, &effects) else { return leases.dropped(batch) }
+    leases.appended(batch, through: node.standing.lastIndex)
+    for _ in batch.revocations { effects.append(.record(.leaseExpired)) }
   }
 
   /// Called when the request's round is granted, or when this member has stopped leading.
@@ -141,18 +144,7 @@ extension MemberCore {
       return authorize(request, &effects)
     }
     let header = header(revision: store.revision)
-    guard let undo = leases.serve(request, header, canPropose: hasSpace, now_ns: now_ns, &effects) else { return }
-    _ = proposeAsLeader(undo, &effects)
-  }
-
-  /// Proposes a checkpoint that is dropped if this member's leadership ends, because a successor may have renewed the
-  /// lease. False on a full disk.
-  private mutating func proposeAsLeader(_ checkpoint: LeaseCheckpointRequest, _ effects: inout Effects) -> Bool {
-    guard hasSpace else { return false }
-    let (tag, body) = command(.leaseCheckpoint, checkpoint)
-    proposals.hold(tag, body, term: leadership.ledTerm ?? 0, now_ns: now_ns, &effects)
-    needsTurn = true
-    return true
+    if !leases.serve(request, header, canPropose: hasSpace, now_ns: now_ns, &effects) { needsTurn = true }
   }
 
   /// A command whose caller is the server itself.

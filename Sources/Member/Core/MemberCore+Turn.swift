@@ -29,8 +29,7 @@ extension MemberCore {
       for read in output.reads { reads.confirm(read) }
     }
     let grantedTicket = updateState(&effects)
-    // Publish before anything is sent. A message can announce a commit or start an election, and a response's header
-    // has the term.
+    // Publish before anything is sent. A message can announce a commit or start an election.
     publish(&effects)
     if let output {
       if !output.committed.isEmpty { try apply(output.committed, &effects) }
@@ -55,12 +54,14 @@ extension MemberCore {
     dropAbandoned(&effects)
     forward(&effects)
     changeMembers(&effects)
-    if leases.hasExpired { revokeExpiredLeases(&effects) }
+    if leases.hasCommands(now_ns: now_ns), isLeading { proposeLeaseCommands(&effects) }
     let standing = node.standing
-    proposals.retryPostponed(node, now_ns: now_ns)
+    if !peerProposals.isEmpty { peerProposals.retry(node, now_ns: now_ns) }
     if log.isFull {
       proposals.rejectHeld(.noSpace, &effects)
-    } else if proposals.isHolding, standing.role == .leader || canForwardProposals {
+    } else if proposals.isHolding, !proposals.isUndecided(before: standing.term),
+      standing.role == .leader || canForwardProposals
+    {
       if proposals.submit(to: node, now_ns: now_ns, &effects) { needsTurn = true }
     }
     if !lifecycle.isSoleVoter,
@@ -107,7 +108,7 @@ extension MemberCore {
   private mutating func updateState(_ effects: inout Effects) -> UInt64? {
     let (leader, ticket) = (leadership.leader, reads.granted.ticket)
     if leadership.update(node, logs: lifecycle.hasOthers, now_ns: now_ns, &effects) {
-      if leadership.ledTerm != nil { leases.restart(now_ns: now_ns) }
+      if leadership.ledTerm != nil { leases.restart(now_ns: now_ns) } else { leases.endLeadership() }
       needsTurn = true
     }
     if leadership.leader != leader {

@@ -22,10 +22,12 @@ package struct MemberCore: ~Copyable {
   var leadership: Leadership
   var log: LogHealth
   var proposals: Proposals
+  var peerProposals = PeerProposals()
   var reads: ReadIndex
   var forwarding: Forwarding
   var membership: Membership
   var leases: Leases
+  var renewals = RenewalOrder<MemberEffect>()
   var quotaAlarm: QuotaAlarm
   var snapshots: SnapshotTransfer
   var retention: Retention
@@ -34,7 +36,7 @@ package struct MemberCore: ~Copyable {
   var firstContact: FirstContact
 
   /// The store, as of the last report.
-  var store: (applied: UInt64, revision: UInt64, isAuthEnabled: Bool, isStalled: Bool)
+  var store: (applied: UInt64, term: UInt64, revision: UInt64, isAuthEnabled: Bool, isStalled: Bool)
   /// A snapshot is installed, and Raft must restart after it.
   var installed: StoreSummary?
   /// Notices of abandoned calls. They are collected so that each queue is searched once for all of them.
@@ -71,7 +73,7 @@ package struct MemberCore: ~Copyable {
       identity: identity, incarnation: incarnation, diskID: recovered.ownRecord.diskID, origin: recovered.origin,
       versions: options.versions, history: history.claim(appliedTerm: 0))
     peers = PeerTable(handshake, options, seed: seed)
-    store = (recovered.applied, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
+    store = (recovered.applied, summary.applied.term, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
     node.abstains = firstContact.isWaiting
   }
 
@@ -80,7 +82,9 @@ package struct MemberCore: ~Copyable {
   package mutating func step(_ event: consuming MemberEvent, now: Instant, into effects: inout Effects) {
     self.now = now
     guard !hasExited else { return discard(event) }
+    let endsTurn = if case .flush = event { true } else { false }
     do throws(RaftNodeError) { try handle(event, &effects) } catch { fail("\(error)", &effects) }
+    if endsTurn || hasExited, !renewals.isEmpty { orderRenewals(&effects) }
   }
 
   private mutating func handle(_ event: consuming MemberEvent, _ effects: inout Effects) throws(RaftNodeError) {
@@ -99,7 +103,7 @@ package struct MemberCore: ~Copyable {
       dropAbandoned(&effects)
       proposals.hold(list)
     case .readsWanted(let ticket): reads.want(ticket: ticket, now_ns: now_ns)
-    case .request(let request): route(request, &effects)
+    case .request(let request): admit(request, &effects)
     case .abandoned(let notice): abandoned.add(notice)
     case .authorized(let request, let error): authorized(request, error, &effects)
     case .served(let address, let status, let body): effects.respond(to: address, status: status, body)
@@ -167,7 +171,7 @@ package struct MemberCore: ~Copyable {
   // MARK: The store
 
   private mutating func take(_ report: ApplyReport, _ effects: inout Effects) throws(RaftNodeError) {
-    (store.applied, store.revision) = (report.index, report.revision)
+    (store.applied, store.term, store.revision) = (report.index, report.term, report.revision)
     var (hasNewMembers, configChanges) = (false, [ConfigChange]())
     for change in report.changes {
       switch change {
@@ -194,14 +198,14 @@ package struct MemberCore: ~Copyable {
     peers.follow(
       table.records.isEmpty ? MemberTable(listed: history.lastKnownMembers) : table, now_ns: now_ns, &effects)
     lifecycle.membersChanged(table, node, &effects)
+    firstContact.warnOfFlags(hasOthers: lifecycle.hasOthers, &effects)
   }
 
   /// Adopts the installed store's state once Raft has restarted after the snapshot. Waiting proposals time out and are
   /// not proposed again, because the snapshot may contain them.
   mutating func adopt(_ summary: StoreSummary, _ effects: inout Effects) {
-    (store.applied, store.revision, store.isAuthEnabled) = (
-      summary.applied.index, summary.revision, summary.isAuthEnabled
-    )
+    (store.applied, store.term, store.revision) = (summary.applied.index, summary.applied.term, summary.revision)
+    store.isAuthEnabled = summary.isAuthEnabled
     proposals.forgetWaiting(&effects)
     leases.restart(with: summary.leases, now_ns: now_ns)
     // Ignore the empty member table of a joining member whose install has failed. It would replace the members learned
@@ -256,9 +260,18 @@ package struct MemberCore: ~Copyable {
 
   /// No request, round, transfer or alarm is pending.
   package var isIdle: Bool {
-    proposals.isIdle && reads.isIdle && forwarding.isIdle && membership.isIdle && leases.isIdle && snapshots.isIdle
-      && !quotaAlarm.isDue
+    proposals.isEmpty && peerProposals.isEmpty && reads.isIdle && forwarding.isIdle && membership.isIdle
+      && leases.isIdle && renewals.isEmpty && snapshots.isIdle && !quotaAlarm.isDue
   }
+
+  /// The last entry that the store has reported.
+  package var appliedIndex: UInt64 { store.applied }
+
+  /// The leases whose revocation the next turn proposes.
+  package var expiredLeases: [Int64] { leases.expired }
+
+  /// The remaining TTL with which the lease would restart if this member were elected. Nil for its whole TTL.
+  package func checkpoint(ofLease id: Int64) -> Int64? { leases.appliedCheckpoint(of: id) }
 
   /// Recounts every queue. The simulator calls it after each turn.
   package func checkInvariants() {
@@ -266,6 +279,7 @@ package struct MemberCore: ~Copyable {
     leadership.checkInvariants()
     log.checkInvariants()
     proposals.checkInvariants()
+    peerProposals.checkInvariants()
     reads.checkInvariants()
     forwarding.checkInvariants()
     membership.checkInvariants()

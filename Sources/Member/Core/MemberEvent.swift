@@ -86,6 +86,7 @@ package struct ApplyReport: Sendable {
   }
 
   var index: UInt64
+  var term: UInt64
   var revision: UInt64
   var changes: [Change] = []
 }

@@ -44,7 +44,7 @@ extension ReplyAddress {
 package struct MemberRequest: Sendable {
   package let rpc: RPC
   package let body: [UInt8]
-  package let reply: ReplyAddress
+  package internal(set) var reply: ReplyAddress
   /// If this is `.server`, the request needs no authorization. That value is also used for requests from a peer of
   /// protocol version 1, which has authorized the caller but cannot send its identity.
   package let caller: Proposer

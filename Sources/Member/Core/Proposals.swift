@@ -3,6 +3,9 @@
 // A proposal belongs to the term in which it was given to Raft: the leader of another term does not accept it. If an
 // entry of a later term commits first, the proposal can never commit, so it is proposed again. If a proposal is lost
 // within a term, its outcome stays unknown, and its client gets a timeout.
+//
+// Proposals that commit do so in the order of their admission, which clients that pipeline writes rely on. So none is
+// submitted while an earlier one may have to be proposed again, and none is proposed again after a later one has committed.
 import Glibc
 import NeedletailMessages
 import NeedletailRaft
@@ -17,9 +20,10 @@ struct Proposals {
   /// Not given to Raft yet, oldest first: there is no leader, or too much is in flight.
   private var held = ProposalList()
   private var waiting = WaitingProposals()
-  private var postponed = PostponedProposals()
   /// The term of the last committed entry.
   private var committedTerm: UInt64 = 0
+  /// The sequence number of this process's last committed proposal.
+  private var committedSequence: UInt64 = 0
   private var scan = ExpiryScan()
   /// After a failed send to the leader, no proposals are forwarded until this time. Retrying at once would spin while
   /// the connection is backed up.
@@ -29,10 +33,14 @@ struct Proposals {
 
   var isEmpty: Bool { held.isEmpty && waiting.isEmpty }
   var isHolding: Bool { !held.isEmpty }
-  var isIdle: Bool { isEmpty && postponed.isEmpty }
   var nextDeadline_ns: UInt64? { scan.due_ns }
   /// The ID of the next proposal that is passed to Raft.
   var nextName: ProposalID { ProposalID(origin: incarnation, sequence: waiting.next) }
+
+  /// Whether a proposal from before `term` is neither committed nor known to be lost.
+  func isUndecided(before term: UInt64) -> Bool {
+    waiting.oldest.map { $0.pointee.term < term } == true && !mutant(.proposalsOvertakeLost)
+  }
 
   /// Whether a command with this tag is held, or waits for its commit. O(proposals).
   func contains(_ tag: CommandTag) -> Bool {
@@ -52,10 +60,10 @@ struct Proposals {
     held.append(list)
   }
 
-  /// Holds an internal command. With a `term`, only this member proposes it, and only as the leader of that term.
-  mutating func hold(_ tag: CommandTag, _ body: [UInt8], term: UInt64 = 0, now_ns: UInt64, _ effects: inout Effects) {
+  /// Holds an internal command.
+  mutating func hold(_ tag: CommandTag, _ body: [UInt8], now_ns: UInt64, _ effects: inout Effects) {
     guard let proposal = body.withUnsafeBytes({ Proposal.make(tag, $0, reply: nil) }) else { return }
-    (proposal.pointee.term, proposal.pointee.since_ns) = (term, now_ns)
+    proposal.pointee.since_ns = now_ns
     effects.append(.charge(count: 1, bytes: proposal.pointee.byteCount))
     var list = ProposalList()
     list.append(proposal)
@@ -90,11 +98,12 @@ struct Proposals {
     var bytesLeft = Self.turnBytes
     while !held.isEmpty {
       guard bytesLeft > 0 else { return true }
-      var batch = nextBatch(leading: node.leads(node.standing.term) ? node.standing.term : nil, now_ns, &effects)
+      var batch = nextBatch(now_ns, &effects)
       guard !batch.isEmpty else { break }
       bytesLeft -= batch.byteCount
       var index = node.standing.lastIndex
       do { try node.propose(Self.entries(of: batch, from: nextName)) } catch {
+        for proposal in batch { proposal.setName(ProposalID(origin: 0, sequence: 0)) }
         batch.append(held)
         held = batch
         break
@@ -109,16 +118,18 @@ struct Proposals {
     return false
   }
 
-  /// Passes internal commands of the leader of `term` to Raft, ahead of the held proposals. If Raft does not accept
+  /// Passes the leader's internal commands to Raft, ahead of the held proposals. If Raft does not accept
   /// them now, they are dropped and the result is false.
   mutating func submitAtOnce(
-    _ commands: [(tag: CommandTag, body: [UInt8])], term: UInt64, to node: RaftNode, now_ns: UInt64,
+    _ commands: [(tag: CommandTag, body: [UInt8])], to node: RaftNode, now_ns: UInt64,
     _ effects: inout Effects
   ) -> Bool {
+    // The next leader may have renewed a lease that this one has found expired.
+    guard node.standing.role == .leader else { return false }
     if mutant(.expiryFollowsHeld) { _ = submit(to: node, now_ns: now_ns, &effects) }
     let others = held
     held = ProposalList()
-    for (tag, body) in commands { hold(tag, body, term: term, now_ns: now_ns, &effects) }
+    for (tag, body) in commands { hold(tag, body, now_ns: now_ns, &effects) }
     _ = submit(to: node, now_ns: now_ns, &effects)
     var dropped = held
     held = others
@@ -141,15 +152,14 @@ struct Proposals {
     return entries
   }
 
-  /// Takes the next batch from `held`, and drops proposals that have expired or are bound to another term. An expired
-  /// write could overwrite its client's later writes.
-  private mutating func nextBatch(leading term: UInt64?, _ now_ns: UInt64, _ effects: inout Effects) -> ProposalList {
+  /// Takes the next batch from `held`, and drops proposals that have expired. An expired write could overwrite its
+  /// client's later writes.
+  private mutating func nextBatch(_ now_ns: UInt64, _ effects: inout Effects) -> ProposalList {
     var (batch, dropped) = (ProposalList(), ProposalList())
     while let next = held.first, batch.isEmpty || batch.byteCount + next.pointee.byteCount <= Self.batchBytes {
       _ = held.removeFirst()
       let isExpired = next.pointee.since_ns + timeout_ns <= now_ns && !mutant(.expiredWriteStaysHeld)
-      let isOfOtherTerm = next.pointee.term != 0 && next.pointee.term != term
-      if isExpired || isOfOtherTerm { dropped.append(next) } else { batch.append(next) }
+      if isExpired { dropped.append(next) } else { batch.append(next) }
     }
     Proposals.release(&dropped, .timedOut, &effects)
     return batch
@@ -161,7 +171,10 @@ struct Proposals {
     var (count, bytes) = (0, 0)
     for entry in entries {
       var proposal: UnsafeMutablePointer<Proposal>?
-      if let name = entry.name, name.origin == incarnation { proposal = waiting.take(name.sequence) }
+      if let name = entry.name, name.origin == incarnation {
+        proposal = waiting.take(name.sequence)
+        committedSequence = name.sequence
+      }
       if proposal == nil {
         proposal = entry.withBytes { Proposal.make(index: entry.index, term: entry.term, $0) }
         (count, bytes) = (count + 1, bytes + (proposal?.pointee.byteCount ?? 0))
@@ -176,16 +189,19 @@ struct Proposals {
   }
 
   /// Called when an entry of `term` has been committed. Holds the waiting proposals of earlier terms again, because
-  /// they are lost. True if any are held again.
+  /// they are lost. True if held proposals can now be submitted.
   mutating func retryLost(before term: UInt64, _ effects: inout Effects) -> Bool {
     guard term > committedTerm else { return false }
     committedTerm = term
     var lost = waiting.takeAll(before: term)
     // A membership change is not retried, because it was validated against an earlier configuration.
-    var over = lost.remove { $0.pointee.reply == nil || $0.pointee.isAbandoned || $0.isMemberChange }
+    var over = lost.remove { [committedSequence] in
+      $0.pointee.reply == nil || $0.pointee.isAbandoned || $0.isMemberChange
+        || ($0.sequence < committedSequence && !mutant(.overtakenProposalRetried))
+    }
     Proposals.release(&over, .leaderFailed, &effects)
     holdAgain(lost)
-    return !lost.isEmpty
+    return !held.isEmpty
   }
 
   /// Holds the proposals of an unsent message again.
@@ -202,12 +218,12 @@ struct Proposals {
     holdAgain(back)
   }
 
-  /// Merges `list` into `held` by age, which keeps the order of a client's pipelined writes.
+  /// Returns `list` to its place in `held`: after the proposals that were submitted before it, and before all others.
   private mutating func holdAgain(_ list: ProposalList) {
     var (again, merged) = (list, ProposalList())
     while let proposal = again.removeFirst() {
       (proposal.pointee.term, proposal.pointee.index) = (0, 0)
-      while let older = held.first, older.pointee.since_ns < proposal.pointee.since_ns {
+      while let older = held.first, 1..<proposal.sequence ~= older.sequence {
         _ = held.removeFirst()
         merged.append(older)
       }
@@ -220,21 +236,6 @@ struct Proposals {
   /// The earliest deadline among the proposals of these entries.
   func deadline_ns(of entries: [Entry]) -> UInt64? {
     entries.lazy.compactMap { $0.name.flatMap { waiting[$0.sequence] } }.map { $0.pointee.since_ns + timeout_ns }.min()
-  }
-
-  // MARK: Other members' proposals
-
-  /// Queues another member's proposal that Raft has dropped, if this member still leads the proposal's term. Raft drops
-  /// proposals during a leadership transfer and while too much is in flight.
-  mutating func postpone(_ message: Message, until deadline_ns: UInt64, _ node: RaftNode) {
-    if node.leads(message.logTerm) { postponed.append(message, deadline_ns: deadline_ns) }
-  }
-
-  mutating func retryPostponed(_ node: RaftNode, now_ns: UInt64) {
-    guard !postponed.isEmpty else { return }
-    for (message, deadline_ns) in postponed.takeAll() where deadline_ns > now_ns {
-      do { try node.step(message) } catch { postpone(message, until: deadline_ns, node) }
-    }
   }
 
   // MARK: Timeouts and cancellation
@@ -332,30 +333,11 @@ struct Proposals {
   }
 }
 
-/// Other members' proposals that the leader cannot take now. Beyond the limit they are dropped, and their clients time out.
-struct PostponedProposals {
-  private static let bytesMax = 64 << 20
-
-  private var messages: [(message: Message, deadline_ns: UInt64)] = []
-  private var byteCount = 0
-
-  var isEmpty: Bool { messages.isEmpty }
-
-  mutating func append(_ message: Message, deadline_ns: UInt64) {
-    let total = message.entries.reduce(byteCount) { $0 + $1.data.count }
-    guard total <= Self.bytesMax else { return }
-    messages.append((message, deadline_ns))
-    byteCount = total
-  }
-
-  mutating func takeAll() -> [(message: Message, deadline_ns: UInt64)] {
-    defer { self = PostponedProposals() }
-    return messages
-  }
-}
-
 extension UnsafeMutablePointer where Pointee == Proposal {
   fileprivate var tag: CommandTag? { (try? Command(bytes))?.tag }
+
+  /// 0 before the first submission. Not for a membership change, which has another encoding.
+  fileprivate var sequence: UInt64 { ProposalID(UnsafeRawBufferPointer(rebasing: bytes[Command.headSize...])).sequence }
 
   fileprivate var isMemberChange: Bool {
     guard let tag else { return true }

@@ -10,6 +10,8 @@ struct WaitingProposals {
 
   var isEmpty: Bool { count == 0 }
 
+  var oldest: UnsafeMutablePointer<Proposal>? { start < slots.count ? slots[start] : nil }
+
   /// The sequence number of the next proposal.
   var next: UInt64 { first + UInt64(slots.count - start) }
 

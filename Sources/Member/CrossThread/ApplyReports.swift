@@ -7,6 +7,8 @@ final class ApplyReports: Sendable {
   private let awaited = Atomic<UInt64>(.max)
   private let applied: Atomic<UInt64>
   private let revision: Atomic<UInt64>
+  /// Stored after the revision and loaded before it, so that it is never the newer of the two.
+  private let term = Atomic<UInt64>(0)
   private let changes = Guarded<[(index: UInt64, change: ApplyReport.Change)]>([])
   private let changeCount = Atomic(0)
   private let excess = Atomic<UInt64>(0)
@@ -24,6 +26,7 @@ final class ApplyReports: Sendable {
       changeCount.wrappingAdd(report.changes.count, ordering: .sequentiallyConsistent)
     }
     revision.store(report.revision, ordering: .relaxed)
+    term.store(report.term, ordering: .releasing)
     applied.store(report.index, ordering: .sequentiallyConsistent)
     return !report.changes.isEmpty || awaited.load(ordering: .sequentiallyConsistent) <= report.index
   }
@@ -47,7 +50,8 @@ final class ApplyReports: Sendable {
   func take(after known: UInt64) -> ApplyReport? {
     let index = applied.load(ordering: .sequentiallyConsistent)
     guard index > known else { return nil }
-    var report = ApplyReport(index: index, revision: revision.load(ordering: .relaxed))
+    var report = ApplyReport(
+      index: index, term: term.load(ordering: .acquiring), revision: revision.load(ordering: .relaxed))
     guard changeCount.load(ordering: .sequentiallyConsistent) > 0 else { return report }
     report.changes = changes.withLock { $0.remove { $0.index <= index }.map(\.change) }
     changeCount.wrappingSubtract(report.changes.count, ordering: .sequentiallyConsistent)

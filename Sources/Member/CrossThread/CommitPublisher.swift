@@ -23,7 +23,8 @@ package final class CommitPublisher {
 
   /// `part` holds the entries that the applier has just committed.
   package func publish(_ part: ProposalList) throws(MVCCError) {
-    var report = ApplyReport(index: part.lastIndex, revision: applier.revisions.through)
+    var report = ApplyReport(index: part.lastIndex, term: part.lastTerm, revision: applier.revisions.through)
+    status.appliedTerms.record(report.term, since: report.revision)
     // Publish tokens and members first: a read that has waited for this entry may need them.
     if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
     if applier.hasChangedMembers || !applier.memberChanges.isEmpty {
@@ -105,7 +106,9 @@ package final class CommitPublisher {
 
   /// Call after a successful `install`.
   package func publishInstall() throws(MVCCError) {
-    let index = try applier.applied().index
+    let applied = try applier.applied()
+    let index = applied.index
+    status.appliedTerms.record(applied.term, since: applier.revisions.through)
     status.members.show(applier.members)
     status.committed.store(index, ordering: .releasing)
     status.applied.store(index, ordering: .releasing)

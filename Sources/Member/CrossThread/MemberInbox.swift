@@ -113,6 +113,14 @@ package final class MemberInbox: Sendable {
     guard offer(.request(request), bytes: body.count, wakes: wakes) else { throw .tooManyRequests }
   }
 
+  /// Calls `body` with nil once this member has applied all writes acknowledged before the call, or with an error if
+  /// that cannot be confirmed. `body` may run on any thread.
+  package func afterReadIndex(_ body: @escaping @Sendable (StatusError?) -> Void) {
+    guard !status.reads.isOpen.load(ordering: .relaxed) else { return body(nil) }
+    guard !status.isStopping.load(ordering: .relaxed) else { return body(.stopped) }
+    if status.reads.join(now_ns: clock(), { body($0 ? nil : .timedOut) }) { wake() }
+  }
+
   /// Drops the requests that have not reached a log or the leader yet. Each still gets one response. This is best
   /// effort: the request timeout drops them in any case.
   package func abandon(_ notice: AbandonedCalls.Notice) { _ = offer(.abandoned(notice), bytes: 0) }

@@ -7,7 +7,7 @@ package final class NodeStatus: Sendable {
   /// Every reactor reads the fields between the two paddings for every get. They share no cache line with the reference count or with
   /// the counters of commits.
   private let paddingBefore = InlineArray<16, UInt64>(repeating: 0)
-  package let term = Atomic<UInt64>(1)
+  let appliedTerms = AppliedTerms()
   /// The leader's ID, or 0 if none is known.
   package let leader = Atomic<UInt64>(0)
   /// There has been no leader for three election timeouts. Streams that require a leader end.
@@ -18,6 +18,8 @@ package final class NodeStatus: Sendable {
   package let users = UserBoard()
   package let reads = ReadGate()
   private let paddingAfter = InlineArray<16, UInt64>(repeating: 0)
+  /// Raft's current term. Response headers have the applied term instead.
+  package let term = Atomic<UInt64>(1)
   package let leaderChanges = Atomic<UInt64>(0)
   /// The highest committed entry.
   package let committed: Atomic<UInt64>
@@ -95,8 +97,12 @@ package final class NodeStatus: Sendable {
     do {
       users.show(try recovered.applier.users())
       alarms.show(try recovered.applier.alarms())
+      appliedTerms.record(try recovered.applier.applied().term, since: 0)
     } catch { throw .store(error) }
   }
+
+  /// See `AppliedTerms`.
+  @inline(never) package func appliedTerm(atRevision revision: UInt64) -> UInt64 { appliedTerms.term(at: revision) }
 
   /// Read this before `users.isEnabled`. That flag is up to date only if the state is not `isCatchingUp`.
   package var state: MemberState {

@@ -112,7 +112,8 @@ package final class ReplicaRunner {
     }
     let header = ResponseHeader(
       clusterID: core.clusterID, memberID: status.members.table.records.first?.member.id ?? 0,
-      revision: Int64(clamping: status.applied.load(ordering: .relaxed)), raftTerm: core.view.term)
+      revision: Int64(clamping: status.applied.load(ordering: .relaxed)), raftTerm: status.appliedTerm(atRevision: .max)
+    )
     sink.respond(reply, HeaderResponse(header))
   }
 
@@ -154,6 +155,7 @@ package final class ReplicaRunner {
   private func publish(_ view: ReplicaView) {
     // Local readers come first, so that they agree with every response that shows the new state.
     local?.publish(view)
+    status.appliedTerms.record(view.appliedTerm, since: view.appliedTermSince)
     status.publish(
       MemberView(
         state: view.state, term: view.term, leader: view.leader, isLeaderless: view.isLeaderless, isLearner: false,

@@ -10,6 +10,7 @@ struct Probes {
     /// The highest revision that an earlier probe had returned by then. Only a restore makes a later result lower.
     let floor: UInt64
     var revision: UInt64 = 0
+    var term: UInt64 = 0
   }
 
   private static let inFlightMax = 8
@@ -114,13 +115,13 @@ struct Probes {
 
   func hasResult(through revision: UInt64) -> Bool { unpublished.contains { $0.revision <= revision } }
 
-  /// Removes the probes whose revisions are published. Returns when the last of them was sent, and its ticket if that is
-  /// not granted yet.
-  mutating func takePublished(through revision: UInt64) -> (sent_ns: UInt64, ticket: UInt64?)? {
+  /// Removes the probes whose revisions are published. Returns the last of them, and its ticket if that is not granted
+  /// yet.
+  mutating func takePublished(through revision: UInt64) -> (last: Probe, ticket: UInt64?)? {
     guard let last = unpublished.remove(where: { $0.revision <= revision }).max(by: { $0.call.number < $1.call.number })
     else { return nil }
     defer { grantedTicket = max(grantedTicket, last.ticket) }
-    return (last.sent_ns, last.ticket > grantedTicket ? last.ticket : nil)
+    return (last, last.ticket > grantedTicket ? last.ticket : nil)
   }
 
   func checkInvariants() {

@@ -77,7 +77,7 @@ extension ReplicaCore {
 
   private mutating func probed(_ probe: Probes.Probe, _ header: ResponseHeader) {
     var probe = probe
-    probe.revision = UInt64(header.revision)
+    (probe.revision, probe.term) = (UInt64(header.revision), header.raftTerm)
     if probe.revision < probe.floor, !mutant(.replicaIgnoresRestore) { noteRestore() }
     if let floor = record.restoredBelow, probe.revision < max(floor, probe.floor) {
       return disconnect(remedyForRestore, .error, Self.restoreMessage)
@@ -150,6 +150,8 @@ extension ReplicaCore {
   // MARK: Forwarded requests
 
   private mutating func executed(_ request: ForwardedRequest, _ body: [UInt8], _ header: ResponseHeader) {
+    // The client sees the upstream's term, and may reject local responses until they have it too.
+    if header.raftTerm > view.term { probes.want() }
     guard request.rpc.isWrite else { return effects.append(.respond(request, .success(body))) }
     var position = ReplicaPosition(applied: UInt64(header.revision), compacted: 0)
     if request.rpc == .compact, let compacted = request.body.withUnsafeBytes({ try? CompactionRequest($0) }) {

@@ -27,7 +27,7 @@ package struct ReplicaCore {
   var replication: Replication
   var compaction: CompactionFollower
   var forwarded = ForwardedCalls()
-  private var renewals = RenewalOrder()
+  private var renewals = RenewalOrder<ReplicaEffect>()
   var effects: ReplicaEffects
   var record: ReplicaRecord
   /// The revision of the probe that has accepted the replica, until the record says so.
@@ -69,7 +69,7 @@ package struct ReplicaCore {
 
   package mutating func takeEffects() -> [ReplicaEffect] {
     defer { effects.list = [] }
-    return renewals.order(effects.list)
+    return renewals.order(effects.list) { if case .respond(let request, _) = $0 { request.reply } else { nil } }
   }
 
   package mutating func step(_ event: ReplicaEvent, now_ns: UInt64) {
@@ -89,7 +89,9 @@ package struct ReplicaCore {
     case .response(let call, let result):
       if knows(call.connection) { receive(call, result.mapError(\.withOriginalCode)) }
     case .request(var request):
-      renewals.admit(&request)
+      if request.rpc == .leaseKeepAlive, let reply = request.reply, !mutant(.replicaReordersRenewals) {
+        request.reply = renewals.admit(reply)
+      }
       forwarded.add(request, &effects)
     case .abandoned(let notice): forwarded.abandon(notice)
     case .readsWanted(let ticket): probes.want(forReads: ticket)
@@ -209,8 +211,11 @@ package struct ReplicaCore {
       hasBegunServing = hasCaughtUp || now_ns >= probed_ns + ReplicaTime.startup
     }
     let probe = hasBegunServing && replication.isCompared ? probes.takePublished(through: through) : nil
-    view.confirmed_ns = max(view.confirmed_ns, probe?.sent_ns ?? 0)
-    if probe != nil { view.isConfirmed = true }
+    if let last = probe?.last, last.sent_ns >= view.confirmed_ns {
+      (view.confirmed_ns, view.isConfirmed) = (last.sent_ns, true)
+      if last.term != view.appliedTerm { (view.appliedTerm, view.appliedTermSince) = (last.term, last.revision) }
+    }
+    if mutant(.replicaTermBeforeRevision) { (view.appliedTerm, view.appliedTermSince) = (view.term, 0) }
     view.state = isDenied ? .denied : hasBegunServing ? .voter : .joining
     view.isLeaderless = isDenied || now_ns >= probed_ns + ReplicaTime.leaderless
     if view.isLeaderless { view.leader = 0 }

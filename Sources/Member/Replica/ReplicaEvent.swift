@@ -35,12 +35,10 @@ package struct ForwardedRequest: Sendable {
   let rpc: RPC
   let body: [UInt8]
   /// Nil if no client waits for the response.
-  package let reply: ReplyAddress?
+  package internal(set) var reply: ReplyAddress?
   var deadline_ns: UInt64
   /// The upstream has rejected the request's token once.
   var hasRetried = false
-  /// A renewal's place in its client's stream. See `RenewalOrder`.
-  var place: UInt64?
 
   package init(_ rpc: RPC, _ body: [UInt8], reply: ReplyAddress?, deadline_ns: UInt64) {
     (self.rpc, self.body, self.reply, self.deadline_ns) = (rpc, body, reply, deadline_ns)
@@ -126,7 +124,11 @@ package struct ReplicaRecord: Equatable, Sendable {
 /// The part of the core's state that other threads can read.
 package struct ReplicaView: Equatable, Sendable {
   package internal(set) var state = MemberState.joining
+  /// The term of the latest probe.
   var term: UInt64 = 1
+  /// The term of the latest probe whose revision is published, and the revision from which headers have it.
+  var appliedTerm: UInt64 = 0
+  var appliedTermSince: UInt64 = 0
   /// The probed member, or 0 if no probe has succeeded lately.
   var leader: UInt64 = 0
   /// False while a replica that has just started waits for its first probe.

@@ -8,7 +8,7 @@ public struct ResponseHeader: Equatable, Sendable {
   public var memberID: UInt64
   /// The revision of the store when the request was processed, even if the request read an earlier revision.
   public var revision: Int64
-  /// The member's Raft term. The term increases with each leader election.
+  /// The Raft term of the last entry that the member has applied, and at least 1.
   public var raftTerm: UInt64
 
   /// Creates a response header. Omitted fields are 0.

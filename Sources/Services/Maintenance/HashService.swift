@@ -47,9 +47,7 @@ package final class HashService: Service {
     } catch { throw StatusError(error) }
     guard let found else { throw StatusError.cancelled }
     var response = HashResponse()
-    response.header = ResponseHeader(
-      clusterID: store.identity.clusterID, memberID: store.identity.memberID,
-      revision: Int64(clamping: found.currentRevision), raftTerm: status.term.load(ordering: .relaxed))
+    response.header = status.header(of: view, store.identity)
     // An empty store hashes to 0, which etcd's Hash never returns. HashKV stays as it is: members of different releases
     // compare it.
     response.hash = call.job == nil ? max(found.hash, 1) : found.hash

@@ -287,7 +287,8 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     var response = SnapshotResponseView()
     response.header = ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID,
-      revision: Int64(clamping: header.store.revision), raftTerm: status.term.load(ordering: .relaxed))
+      revision: Int64(clamping: header.store.revision),
+      raftTerm: status.headerTerm(stored: header.store.term, revision: header.store.revision))
     response.snapshotID = header.snapshotID
     response.offset = job.request.offset
     response.blob = blob.bytes

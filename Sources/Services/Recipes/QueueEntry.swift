@@ -30,32 +30,51 @@ struct QueueEntry: Equatable, Sendable {
 
   // MARK: Transactions, as TxnRequests
 
-  /// Creates the key. If the same lease has already created it, the response holds the existing key-value pair.
+  /// Creates the key. If the same lease has already created it, the key is written again unchanged.
   func entering(_ value: [UInt8], lease: Int64) -> [UInt8] {
-    transaction(at: 0, then: put(value, lease), otherwise: Wire.message(1, range))
+    transaction(createdAt(0), then: put(value, lease), otherwise: rewrite)
   }
 
   /// Updates the value if the key still has this create revision.
-  func showing(_ value: [UInt8], lease: Int64) -> [UInt8] {
-    transaction(at: revision, then: put(value, lease), otherwise: nil)
+  func showing(_ value: [UInt8], lease: Int64, returnsPrevious: Bool = false) -> [UInt8] {
+    transaction(createdAt(revision), then: put(value, lease, returnsPrevious: returnsPrevious))
   }
+
+  /// Writes the key again unchanged, if it still has this create revision.
+  var claiming: [UInt8] { transaction(createdAt(revision), then: rewrite) }
 
   /// Deletes the key if it still has this create revision.
-  var leaving: [UInt8] { transaction(at: revision, then: Wire.message(3, Wire.message(1, key)), otherwise: nil) }
+  var resigning: [UInt8] { transaction(createdAt(revision), then: deletion) }
 
-  /// Compare {result EQUAL, target CREATE = 1, key 3, create_revision 5}; TxnRequest {compare 1, success 2, failure 3}.
-  private func transaction(at revision: Int64, then operation: [UInt8], otherwise: [UInt8]?) -> [UInt8] {
-    let compare = Wire.number(2, 1) + Wire.message(3, key) + Wire.number(5, UInt64(bitPattern: revision))
-    return Wire.message(1, compare) + Wire.message(2, operation) + (otherwise.map { Wire.message(3, $0) } ?? [])
+  /// Deletes the key unless it has been written since.
+  func leaving(writtenAt modRevision: Int64) -> [UInt8] { transaction(modifiedAt(modRevision), then: deletion) }
+
+  /// TxnRequest {compare 1, success 2, failure 3}.
+  private func transaction(_ compare: [UInt8], then operation: [UInt8], otherwise: [UInt8]? = nil) -> [UInt8] {
+    Wire.message(1, compare) + Wire.message(2, operation) + (otherwise.map { Wire.message(3, $0) } ?? [])
   }
 
-  /// RequestOp {request_put 2: {key 1, value 2, lease 3}}.
-  private func put(_ value: [UInt8], _ lease: Int64) -> [UInt8] {
-    Wire.message(2, Wire.message(1, key) + Wire.message(2, value) + Wire.number(3, UInt64(bitPattern: lease)))
+  /// Compare {result EQUAL, target CREATE = 1, key 3, create_revision 5}.
+  private func createdAt(_ revision: Int64) -> [UInt8] {
+    Wire.number(2, 1) + Wire.message(3, key) + Wire.number(5, UInt64(bitPattern: revision))
   }
 
-  /// RangeRequest {key 1}. A DeleteRangeRequest has the same layout.
-  private var range: [UInt8] { Wire.message(1, key) }
+  /// Compare {result EQUAL, target MOD = 2, key 3, mod_revision 6}.
+  private func modifiedAt(_ revision: Int64) -> [UInt8] {
+    Wire.number(2, 2) + Wire.message(3, key) + Wire.number(6, UInt64(bitPattern: revision))
+  }
+
+  /// RequestOp {request_put 2: {key 1, value 2, lease 3, prev_kv 4}}.
+  private func put(_ value: [UInt8], _ lease: Int64, returnsPrevious: Bool = false) -> [UInt8] {
+    let pair = Wire.message(1, key) + Wire.message(2, value) + Wire.number(3, UInt64(bitPattern: lease))
+    return Wire.message(2, pair + (returnsPrevious ? Wire.number(4, 1) : []))
+  }
+
+  /// RequestOp {request_put 2: {key 1, prev_kv 4, ignore_value 5, ignore_lease 6}}.
+  private var rewrite: [UInt8] { Wire.message(2, Wire.message(1, key) + (4...6).flatMap { Wire.number($0, 1) }) }
+
+  /// RequestOp {request_delete_range 3: {key 1}}.
+  private var deletion: [UInt8] { Wire.message(3, Wire.message(1, key)) }
 }
 
 /// A simple encoder for field numbers below 16. Not for hot paths.

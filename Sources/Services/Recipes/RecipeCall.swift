@@ -1,8 +1,7 @@
-// The recipe thread's state for one Lock or Election call in flight.
+// The state of one Lock or Election call in flight.
 import NeedletailMember
 import NeedletailMessages
 
-/// Accessed only by the recipe thread.
 final class RecipeCall {
   enum Step {
     /// A lease is being granted for the call.
@@ -13,8 +12,14 @@ final class RecipeCall {
     case showing
     /// Queued behind other keys.
     case waiting
+    /// The key is first, and a ReadIndex round confirms that.
+    case confirming
+    /// The key is first, and is being written again because another member's call has written it.
+    case claiming
     /// A write is in flight, and its result completes the call.
     case writing
+
+    var awaitsWrite: Bool { self != .waiting && self != .confirming }
   }
 
   let number: UInt32
@@ -61,7 +66,7 @@ final class RecipeCall {
   }
 }
 
-/// One Observe call. Accessed only by the recipe thread.
+/// One Observe call.
 final class LeaderObserver {
   /// The observer pauses when its client has this many unread bytes.
   static let budget = 64 << 10
@@ -72,6 +77,8 @@ final class LeaderObserver {
   let prefixEnd: [UInt8]
   /// The leader's key, or nil while there is no leader.
   var leader: [UInt8]?
+  /// A hash of the last pair sent, without the fields that every write changes. The value itself may be large.
+  var fingerprint: Int?
   /// The first revision not seen.
   var next: UInt64 = 0
   var watch: Int64?

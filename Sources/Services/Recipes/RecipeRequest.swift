@@ -1,7 +1,7 @@
-// A Lock or Election request that owns its bytes.
+// The requests of the Lock and Election services, and the writes that serve them.
 import NeedletailMessages
 
-enum RecipeRequest: Sendable {
+package enum RecipeRequest: Sendable {
   case lock(name: [UInt8], lease: Int64)
   case unlock(key: [UInt8])
   case campaign(name: [UInt8], lease: Int64, value: [UInt8])
@@ -18,17 +18,20 @@ enum RecipeRequest: Sendable {
     case .resign(let leader): leader.name.count + leader.key.count
     }
   }
+}
 
-  static func deletion(of key: [UInt8]) -> [UInt8] {
-    key.withUnsafeBytes { key in
-      var request = DeleteRangeRequestView()
-      request.key = key
-      return request.encoded()
-    }
-  }
+package enum RecipeWrite {
+  case grantLease(ttl: Int64)
+  case revokeLease(Int64)
+  case delete(key: [UInt8])
+  /// A TxnRequest that contains a write.
+  case transaction([UInt8])
 }
 
 extension StatusError {
+  /// Whether the same write may succeed later at this member.
+  var isTransient: Bool { (code == .unavailable || self == .tooManyRequests || self == .noSpace) && self != .stopped }
+
   /// etcd's server runs these recipes through an internal client, whose errors reach the caller without their codes.
   var asRecipe: StatusError {
     switch code {

@@ -27,6 +27,11 @@ extension WatchHub {
   /// Any thread. Reports that the client of a paused stream has read more.
   package func streamDrained(_ stream: ResponseStream) { post(.drained(stream)) }
 
+  /// Any thread. Reports events that were copied to their connection's buffer, or discarded.
+  func delivered(eventCount: Int) {
+    if eventCount > 0 { figures.pendingEvents.wrappingSubtract(eventCount, ordering: .relaxed) }
+  }
+
   /// `revision` is the store revision that the reactor saw when the request arrived.
   func create(_ request: WatchCreate, on stream: WatchStream, seen revision: UInt64) {
     var response = WatchResponse()

@@ -226,10 +226,14 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
 
   // MARK: Sending
 
+  /// A watcher that replays history gets the term of the hub's revision, because only the watcher is behind.
   func header(_ revision: UInt64) -> ResponseHeader {
-    ResponseHeader(
+    let term =
+      mutant(.watchHasCurrentTerm)
+      ? status.term.load(ordering: .relaxed) : status.appliedTerm(atRevision: max(through, revision))
+    return ResponseHeader(
       clusterID: store.identity.clusterID, memberID: store.identity.memberID, revision: Int64(clamping: revision),
-      raftTerm: status.term.load(ordering: .relaxed))
+      raftTerm: term)
   }
 
   func delivery(for stream: WatchStream) -> StreamDelivery {

@@ -13,6 +13,7 @@ struct AppliedRun {
     case expiry(lease: Int64, isAnonymous: Bool)
     /// Applied writes have taken a member past its quota.
     case noSpace(member: NodeID)
+    case checkpoint([LeaseCheckpoint])
     case other
 
     init(_ entry: Entry) {
@@ -21,6 +22,9 @@ struct AppliedRun {
         if let number = ClusterCommand.requestNumber(in: command.request) { return .request(number) }
         if command.tag == .noSpace, let alarm = try? AlarmMember(command.request) {
           return .noSpace(member: alarm.memberID)
+        }
+        if command.tag == .leaseCheckpoint, let request = try? LeaseCheckpointRequest(command.request) {
+          return .checkpoint(request.checkpoints)
         }
         guard command.tag == .leaseRevoke, let lease = try? LeaseRequest(command.request).id else { return .other }
         return .expiry(lease: lease, isAnonymous: command.proposer == .nobody)

@@ -28,7 +28,7 @@ extension ClientRequest {
           + ":then [[:put \(key) \(quoted(value))] [:range \(other)]], "
           + ":else [[:range \(key)] [:put \(other) \(quoted(otherwise))]]"
       case .compact(let revision): return ":type :invoke, :f :compact, :at \(revision)"
-      case .raiseNoSpace, .disarm, .auth: return nil
+      case .raiseNoSpace, .disarm, .auth, .recipe: return nil
       }
     }
   }
@@ -60,7 +60,7 @@ extension ClientRequest {
           switch command.kind {
           case .put: return try words(PutResponse(body))
           case .delete: return try words(DeleteRangeResponse(body))
-          case .transaction: return try words(TxnResponse(body))
+          case .transaction, .recipe: return try words(TxnResponse(body))
           case .compact:
             let revision = try CompactionResponse(body).header.revision
             return (":type :ok, :revision \(revision)", revision)

@@ -19,6 +19,8 @@ struct ClusterCommand: Equatable {
     case raiseNoSpace(member: UInt64)
     case disarm(member: UInt64)
     case auth(AuthChange)
+    /// A TxnRequest of the Lock and Election services.
+    case recipe([UInt8])
   }
 
   /// Matches the response to the client's request.
@@ -52,6 +54,7 @@ struct ClusterCommand: Equatable {
     case .disarm(let member):
       return (.alarm, AlarmRequest(.deactivate, AlarmMember(Alarm(.noSpace, member: member))).encoded())
     case .auth(let change): return change.request
+    case .recipe(let transaction): return (.txn, transaction)
     }
   }
 

@@ -12,6 +12,8 @@ package struct Violation: Error, CustomStringConvertible, Equatable {
 
 struct ClusterInvariants {
   private var leaders: [UInt64: NodeID] = [:]
+  /// The leader of the highest term that has had one.
+  private(set) var latestLeader = (id: Node.none, term: UInt64(0))
   private var votes: [[UInt64]: NodeID] = [:]
   private var committed: [UInt64: Entry] = [:]
   /// A hash of each entry's result. Responses and revisions must be the same on every member.
@@ -28,6 +30,7 @@ struct ClusterInvariants {
 
   /// Each term has at most one leader.
   mutating func check(leader node: NodeID, term: UInt64) throws(Violation) {
+    if term > latestLeader.term { latestLeader = (node, term) }
     guard let other = leaders.updateValue(node, forKey: term), other != node else { return }
     throw Violation("\(other) and \(node) both lead in term \(term)")
   }

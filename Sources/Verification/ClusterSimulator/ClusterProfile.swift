@@ -1,4 +1,5 @@
-// The parameters that a seed selects before a run: the cluster's size, its options, and the kinds of faults.
+// The parameters that a seed selects before a run: the cluster's size, its options, and the mix of faults and
+// requests.
 import NeedletailMember
 import NeedletailSimulator
 
@@ -17,11 +18,22 @@ struct ClusterProfile {
   /// Whether the run ends with `SimulatedCluster+Disasters.swift`. Never with a quota, which could reject that phase's
   /// writes.
   let hasDisasters: Bool
-  /// A random subset, so that rare combinations occur. Common kinds are listed several times.
+  /// Each kind is listed as often as its weight says. See `draw`.
   let faults: [Fault]
+  let moments: [Aim.Moment]
+  let requests: [RequestKind]
+  /// The time between two faults.
+  let faultInterval_ns: ClosedRange<Int64>
+  /// The share of faults that wait for a change of state, and the share of the others that hit the leader.
+  let aimedPerMille: Int
+  let leaderPerMille: Int
+  /// Clients use the lease IDs from 1 to this, so that a new lease often has the ID of an old one.
+  let leaseIDs: Int64
+  /// The number of clients of the Lock and Election services.
+  let contenders: Int
 
   init(_ random: inout SimulatedRandom, _ settings: ClusterSettings) {
-    initialMembers = settings.clocks == .unbounded ? 3 : random.pick([1, 2, 3, 3, 3, 3, 5])
+    initialMembers = settings.clocks == .unbounded ? 3 : random.pick([1, 2, 3, 3, 3, 3, 5, 5])
     var options = ClusterProfile.options(&random)
     if settings.clocks == .unbounded { options.readsByLease = true }
     self.options = options
@@ -33,9 +45,24 @@ struct ClusterProfile {
     usesAuth = random.chance(perMille: 400)
     mixesVersions = random.chance(perMille: 200)
     hasDisasters = random.chance(perMille: 600) && quotaBytes < 0 && settings.clocks == .bounded
-    faults = Fault.allCases.filter { $0 == .reconfigure || random.chance(perMille: 700) }
-      .flatMap { [Fault](repeating: $0, count: $0.weight) }
+    faults = Self.draw(weight: \Fault.weight, &random) + repeatElement(.reconfigure, count: 10)
+    moments = Self.draw(weight: { $0 == Aim.Moment.confirmedReads ? 2 : 1 }, &random) + [.confirmedReads]
+    requests = Self.draw(weight: \RequestKind.weight, &random) + [.put, .get]
+    let interval_ms: Int64 = random.pick([10, 20, 20, 30, 50, 100])
+    faultInterval_ns = interval_ms * 1_000_000...interval_ms * 10_000_000
+    (aimedPerMille, leaderPerMille) = (random.pick([0, 200, 400, 700]), random.pick([0, 300, 700]))
+    leaseIDs = random.between(1...5)
+    contenders = random.pick([0, 0, 0, 2, 3])
   }
+
+  /// Omits some kinds and makes others dominate. With the same mix in every run, the faults would mask each other, and
+  /// sequences of rare ones would never occur.
+  private static func draw<Kind: CaseIterable>(weight: (Kind) -> Int, _ random: inout SimulatedRandom) -> [Kind] {
+    Kind.allCases.flatMap { [Kind](repeating: $0, count: weight($0) * random.pick([0, 0, 0, 1, 1, 1, 1, 2, 4, 8])) }
+  }
+
+  /// Whether lease checkpoints occur within a run.
+  var hasCheckpoints: Bool { options.leases.checkpoint_ms < 10_000 }
 
   /// Every third member has a smaller quota, which the writes that the others admit can exceed.
   func quotaBytes(ofMember number: Int) -> Int64 { quotaBytes > 0 && number % 3 == 2 ? quotaBytes * 3 / 4 : quotaBytes }
@@ -48,7 +75,7 @@ struct ClusterProfile {
     options.election_ms = 10 * options.heartbeat_ms
     options.requestTimeout_ms = 500 + 2 * Int(options.election_ms)
     options.preVote = random.chance(perMille: 600)
-    options.readsByLease = random.chance(perMille: 300)
+    options.readsByLease = random.chance(perMille: 400)
     options.checksReconfiguration = random.chance(perMille: 500)
     (options.catchUpEntries, options.catchUpBytes) = (20, random.pick([4_000, 1 << 20]))
     options.retainedBytes = random.pick([0, 0, 128 << 10, 1 << 30])
@@ -57,7 +84,7 @@ struct ClusterProfile {
     if random.chance(perMille: 300) { options.uncommittedBytesMax = 3_000 }
     (options.leases.grace_ms, options.leases.tick_ms) = (options.election_ms, 50)
     options.leases.revocationsPerTick = random.pick([1, 500])
-    options.leases.checkpoint_ms = random.pick([600, 300_000])
+    options.leases.checkpoint_ms = random.pick([150, 600, 300_000])
     return options
   }
 }

@@ -12,6 +12,8 @@ package struct FaultCounts: Sendable, Equatable {
     case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
       watchCompacted,
       quotaReached, quotaPassed
+    case aimedFault, isolation, freeze, diskStall, knownLeaseFault, leaseReplaced, leaseCheckpoint, checkpointUndone
+    case lockWon, lockCancelled, lockCleanup
 
     package var name: String {
       switch self {
@@ -79,6 +81,17 @@ package struct FaultCounts: Sendable, Equatable {
       case .expiredRead: "waiting requests expired"
       case .lateRenewal: "last-moment renewals"
       case .authChange: "auth changes"
+      case .aimedFault: "faults at a change of state"
+      case .isolation: "members cut off"
+      case .freeze: "frozen machines"
+      case .diskStall: "stalled disks"
+      case .knownLeaseFault: "runs ended by a known fault of read leases"
+      case .leaseReplaced: "leases replaced"
+      case .leaseCheckpoint: "lease checkpoints"
+      case .checkpointUndone: "lease checkpoints undone"
+      case .lockWon: "locks and elections won"
+      case .lockCancelled: "calls for locks and elections cancelled"
+      case .lockCleanup: "keys of cancelled calls deleted"
       }
     }
   }
@@ -96,8 +109,8 @@ package struct FaultCounts: Sendable, Equatable {
     for kind in Kind.allCases { self[kind] += other[kind] }
   }
 
-  /// The kinds that never occurred. `stranded` is excluded: it is an outcome, not a coverage goal.
-  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded } }
+  /// The kinds that never occurred. Two are excluded, because they are outcomes and not goals.
+  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded && $0 != .knownLeaseFault } }
 
   package var summary: String {
     Kind.allCases.map { "\(self[$0]) \($0.name)" }.joined(separator: ", ")

@@ -41,6 +41,11 @@ struct Promise {
 struct PendingPromises {
   private var groups: [(group: UInt64, state: NeedletailRaft.HardState, last: EntryID, proven: LogPosition)] = []
   private var lastGroup: UInt64 = 0
+  /// The last group whose state is unknown, and the last known one that is durable.
+  private var (unknownGroup, durableGroup) = (UInt64(0), UInt64(0))
+
+  /// The WAL may have a later state than the member's promise.
+  var isIncomplete: Bool { unknownGroup > durableGroup }
 
   /// Call after each turn. `proven` is the WAL's durable end before the turn. Returns true if a write was submitted.
   mutating func follow(_ node: RaftNode, isLogFull: Bool, proven: LogPosition, _ member: SimulatedMember) -> Bool {
@@ -48,8 +53,9 @@ struct PendingPromises {
     lastGroup = node.submittedGroup
     // On a full disk, the WAL has accepted entries that it could not submit.
     if hasBegun, !isLogFull { groups.append((lastGroup, node.entries.hardState, node.entries.last, proven)) }
+    if hasBegun, isLogFull { unknownGroup = lastGroup }
     while let first = groups.first, first.group <= node.log.durable.group {
-      groups.removeFirst()
+      durableGroup = groups.removeFirst().group
       (member.promise.term, member.promise.vote) = (first.state.term, first.state.vote)
       (member.promise.last, member.promise.replacedFrom, member.proven) = (first.last, .max, first.proven)
     }

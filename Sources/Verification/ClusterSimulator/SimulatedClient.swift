@@ -8,8 +8,8 @@ struct ClusterHistory {
   private var lines: [(client: Int, time_ns: Int64, words: String)] = []
   /// The result of each applied command, by ID.
   private var outcomes: [UInt64: Response] = [:]
-  /// Commands that were abandoned before they were applied: the client's state then, and a new history process.
-  private var open: [UInt64: (client: SimulatedClient, process: Int)] = [:]
+  /// Commands that no client waits for, each with a history process of its own.
+  private var open: [UInt64: (process: Int, words: (Response) throws -> String)] = [:]
   /// Applied commands that linearizable reads need not reflect yet.
   private var early: Set<UInt64> = []
 
@@ -20,8 +20,15 @@ struct ClusterHistory {
   mutating func abandonCommand(_ id: UInt64, _ client: SimulatedClient, _ time_ns: Int64) throws {
     guard let line = lines.lastIndex(where: { $0.client == client.number }) else { return }
     lines[line].client = 100 + line
-    open[id] = (client, 100 + line)
+    open[id] = (100 + line, { [request = client.request] in try request.words(for: $0).words })
     try closeIfApplied(id, time_ns)
+  }
+
+  /// Begins a command that no client has sent, just before it is first applied. `response` formats its result.
+  mutating func begin(_ command: ClusterCommand, _ time_ns: Int64, response: @escaping (Response) throws -> String) {
+    guard let words = ClientRequest.command(command).words else { return }
+    open[command.id] = (100 + lines.count, response)
+    note(100 + lines.count, time_ns, words)
   }
 
   func outcome(of id: UInt64) -> Response? { outcomes[id] }
@@ -35,10 +42,10 @@ struct ClusterHistory {
   }
 
   private mutating func closeIfApplied(_ id: UInt64, _ time_ns: Int64) throws {
-    guard let outcome = outcomes[id], !early.contains(id), let (client, process) = open.removeValue(forKey: id) else {
+    guard let outcome = outcomes[id], !early.contains(id), let (process, words) = open.removeValue(forKey: id) else {
       return
     }
-    note(process, time_ns, try client.request.words(for: outcome).words)
+    note(process, time_ns, try words(outcome))
   }
 
   /// A command that no member has applied is recorded as `:refused`.
@@ -63,6 +70,24 @@ enum ClientRequest {
   case leaseKeys(lease: Int64)
 }
 
+enum RequestKind: CaseIterable {
+  case put, delete, transaction, compact, get, range, pastRange, grant, leasedPut, keepAlive, leaseKeys, revoke
+
+  /// The mix after the faults have ended, with which every member soon serves each kind.
+  static let usualMix = allCases.flatMap { [RequestKind](repeating: $0, count: $0.weight) }
+
+  var weight: Int {
+    switch self {
+    case .put: 30
+    case .get: 24
+    case .transaction: 13
+    case .delete, .pastRange, .range: 6
+    case .compact, .leasedPut, .grant, .keepAlive: 3
+    case .leaseKeys, .revoke: 1
+    }
+  }
+}
+
 struct SimulatedClient {
   let number: Int
   /// The request in flight.
@@ -75,56 +100,57 @@ struct SimulatedClient {
 
   init(_ number: Int) { self.number = number }
 
-  private static let keys = (0..<6).map { Array("k\($0)".utf8) }
+  static let keys = (0..<6).map { Array("k\($0)".utf8) }
 
-  /// Chooses the next request. `revision` approximates the store's revision, and `leases` may still exist.
-  mutating func choose(_ random: inout SimulatedRandom, revision: Int64, leases: [Int64], alarms: Set<UInt64>) -> UInt64
-  {
+  /// What a client knows of the store.
+  struct Knowledge {
+    /// Approximates the store's revision.
+    let revision: Int64
+    let leases: [Int64]
+    let unusedLeaseIDs: [Int64]
+    let alarms: Set<UInt64>
+  }
+
+  /// Makes a request of this kind the one in flight, and returns its ID.
+  mutating func choose(_ kind: RequestKind, _ known: Knowledge, _ random: inout SimulatedRandom) -> UInt64 {
     asked += 1
     let id = asked << 8 | UInt64(number)
-    let key = random.pick(SimulatedClient.keys)
-    var value = Array("v\(number).\(asked)".utf8)
-    if let member = alarms.min(), random.chance(perMille: 150) {
-      request = .command(ClusterCommand(id: id, kind: .disarm(member: member)))
-      self.id = id
-      return id
-    }
-    // Some values span several sectors, so that a power cut can tear them.
-    if random.chance(perMille: 100) { value += [UInt8](repeating: 0x2E, count: random.below(3000)) }
-    switch random.below(100) {
-    case 0..<30: request = .command(ClusterCommand(id: id, key: key, kind: .put(value: value)))
-    case 30..<40 where leases.isEmpty || random.chance(perMille: 200):
-      let grant = ClusterCommand.Kind.grant(lease: Int64(id), ttl: random.chance(perMille: 700) ? 1 : 2)
-      request = .command(ClusterCommand(id: id, kind: grant))
-    case 30..<40: chooseOfLease(random.pick(leases), id, key, value, &random)
-    case 40..<47:
-      let end = random.chance(perMille: 200) ? Array("k9".utf8) : []
-      request = .command(ClusterCommand(id: id, key: key, kind: .delete(end: end)))
-    case 47..<60:
-      let mod = random.chance(perMille: 300) ? 0 : max(0, revision - random.between(0...8))
-      request = .command(
-        ClusterCommand(
-          id: id, key: key,
-          kind: .transaction(
-            mod: mod, value: value, otherwise: value + [0x65], otherKey: random.pick(SimulatedClient.keys))))
-    case 60..<63:
-      request = .command(ClusterCommand(id: id, kind: .compact(max(1, revision - random.between(0...20)))))
-    case 63..<70: request = .range(key: key, end: [0], revision: max(1, revision - random.between(-1...20)))
-    case 70..<76: request = .range(key: key, end: [0], revision: 0)
-    default: request = .range(key: key, end: [], revision: 0)
-    }
-    self.id = id
+    (self.id, request) = (id, makeRequest(kind, id, known, &random))
     return id
   }
 
-  private mutating func chooseOfLease(
-    _ lease: Int64, _ id: UInt64, _ key: [UInt8], _ value: [UInt8], _ random: inout SimulatedRandom
-  ) {
-    switch random.below(10) {
-    case 0..<6: request = .command(ClusterCommand(id: id, key: key, kind: .put(value: value, lease: lease)))
-    case 6, 7: request = .keepAlive(lease: lease)
-    case 8: request = .leaseKeys(lease: lease)
-    default: request = .command(ClusterCommand(id: id, kind: .revoke(lease: lease)))
+  private func makeRequest(_ kind: RequestKind, _ id: UInt64, _ known: Knowledge, _ random: inout SimulatedRandom)
+    -> ClientRequest
+  {
+    let key = random.pick(Self.keys)
+    func command(_ kind: ClusterCommand.Kind) -> ClientRequest {
+      .command(ClusterCommand(id: id, key: key, kind: kind))
+    }
+    if let member = known.alarms.min(), random.chance(perMille: 150) { return command(.disarm(member: member)) }
+    var value = Array("v\(number).\(asked)".utf8)
+    // Some values span several sectors, so that a power cut can tear them.
+    if random.chance(perMille: 100) { value += [UInt8](repeating: 0x2E, count: random.below(3000)) }
+    // A few requests name a lease that does not exist, or grant one that does.
+    let anyLease = random.pick(known.leases + known.unusedLeaseIDs)
+    let lease = known.leases.isEmpty || random.chance(perMille: 100) ? anyLease : random.pick(known.leases)
+    switch kind {
+    case .put: return command(.put(value: value))
+    case .delete: return command(.delete(end: random.chance(perMille: 200) ? Array("k9".utf8) : []))
+    case .transaction:
+      let mod = random.chance(perMille: 300) ? 0 : max(0, known.revision - random.between(0...8))
+      return command(.transaction(mod: mod, value: value, otherwise: value + [0x65], otherKey: random.pick(Self.keys)))
+    case .compact: return command(.compact(max(1, known.revision - random.between(0...20))))
+    case .get: return .range(key: key, end: [], revision: 0)
+    case .range: return .range(key: key, end: [0], revision: 0)
+    case .pastRange: return .range(key: key, end: [0], revision: max(1, known.revision - random.between(-1...20)))
+    case _ where known.leases.isEmpty: fallthrough
+    case .grant:
+      return command(.grant(lease: known.unusedLeaseIDs.first ?? anyLease, ttl: random.pick(LeaseOracle.ttls)))
+    case .leasedPut: return command(.put(value: value, lease: lease))
+    case .keepAlive: return .keepAlive(lease: lease)
+    case .leaseKeys: return .leaseKeys(lease: lease)
+    case .revoke:
+      return command(random.chance(perMille: 300) ? .revoke(lease: lease) : .put(value: value, lease: lease))
     }
   }
 

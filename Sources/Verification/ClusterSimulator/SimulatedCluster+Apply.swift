@@ -38,6 +38,7 @@ extension SimulatedCluster {
     }
     let (applier, before) = (process.publisher.applier, process.tree.applied.index)
     process.hub.feed.prepare(applier)
+    try noteWaitingLocks(process)
     let run: AppliedRun
     do { run = try AppliedRun(process.unapplied[0], applier) } catch {
       guard case .storage(.noSpace) = error else { throw error }
@@ -55,6 +56,7 @@ extension SimulatedCluster {
     try validate(run, member)
     try process.publisher.publish(list)
     publishToWatchers(member, process)
+    if process.recipes != nil { wakeRecipes(member, process) }
     for outcome in run.outcomes {
       if let reply = outcome.reply { process.signals.responses.append((reply, outcome.status, outcome.body)) }
     }
@@ -111,16 +113,19 @@ extension SimulatedCluster {
       try invariants.check(holders: { [self] in mayHold($0, entry) }, of: entry)
     }
     if let index = run.changeIndex { try membersChanged(run.members, at: index, member) }
+    // The only voter serves reads from what it has applied itself, and its learners acknowledge nothing.
+    let mayBeEarly = run.members.config.voters.count == 1 && run.members.config.voters != [member.id]
+    if !mayBeEarly, let last = run.entries.last, last.index > acknowledgedIndex {
+      acknowledgedIndex = last.index
+      // A term begins with an empty entry.
+      if run.entries.contains(where: \.data.isEmpty) { readEverywhere() }
+    }
     for outcome in run.outcomes {
       let (entry, response) = (outcome.entry, Response(status: outcome.status, body: outcome.body))
       switch AppliedRun.Subject(entry) {
       case .request(let number):
-        guard let command = requests[number].command else { throw Violation("request \(number) is not a write") }
-        try invariants.check(command: number, at: entry.index)
-        try requests[number].checkApplied(inTerm: entry.term)
-        try validate(command, entry, response, member)
-        let voters = run.members.config.voters
-        try history.applied(command.id, response, now_ns, mayBeEarly: voters.count == 1 && voters != [member.id])
+        try validate(requests[number], entry, response, member, mayBeEarly: mayBeEarly)
+      case .checkpoint(let checkpoints): if response.error == nil { try checkpointed(checkpoints, at: entry.index) }
       case .expiry(_, isAnonymous: true) where auth.state(at: entry.index).isEnabled:
         guard response.error != nil else { throw Violation("the anonymous entry \(entry.index) was accepted") }
       case .expiry(let lease, _):
@@ -132,6 +137,35 @@ extension SimulatedCluster {
       case .other: break
       }
     }
+  }
+
+  private func validate(
+    _ request: SimulatedRequest, _ entry: Entry, _ response: Response, _ member: SimulatedMember, mayBeEarly: Bool
+  ) throws {
+    guard let command = request.command else { throw Violation("request \(request.number) is not a write") }
+    let isFirst = !request.isApplied
+    try invariants.check(command: request.number, at: entry.index)
+    try request.checkApplied(inTerm: entry.term)
+    if isFirst, request.isUnattended { try beginInHistory(command, response) }
+    if isFirst, response.error == nil { willChangeLease(command, at: entry.index, sent_ns: request.sent_ns) }
+    try validate(command, entry, response, member)
+    try history.applied(command.id, response, now_ns, mayBeEarly: mayBeEarly)
+  }
+
+  /// A history has no words for the transactions of locks, so it gets the change that they make.
+  private func beginInHistory(_ command: ClusterCommand, _ response: Response) throws {
+    guard case .recipe(let transaction) = command.kind else {
+      return history.begin(command, now_ns) { try ClientRequest.command(command).words(for: $0).words }
+    }
+    guard response.error == nil, var change = oracle.resolve(transaction)?.change else { return }
+    let isCleanup = change.kind == .delete(end: [])
+    if isCleanup, let created = oracle.createRevision(of: change.key, at: oracle.revision) {
+      faults[.lockCleanup] += 1
+      try locks.cleanUp(created)
+    }
+    change.id = command.id
+    let words = ":type :ok, :revision \(oracle.revision + 1)" + (isCleanup ? ", :deleted 1" : "")
+    history.begin(change, now_ns) { _ in words }
   }
 
   private func validate(_ command: ClusterCommand, _ entry: Entry, _ response: Response, _ member: SimulatedMember)

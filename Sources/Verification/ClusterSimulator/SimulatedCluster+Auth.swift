@@ -54,7 +54,9 @@ extension SimulatedCluster {
       let request = SimulatedRequest(.hashKV, HashKVRequest(0))
       request.target = pickMember(&random)?.id
       if request.target != nil { try send(request, to: member) }
-    default: if profile.usesAuth { try send(localProbe(by: stranger, member), to: member) }
+    // For root, the header of the serializable read is checked.
+    default:
+      try send(localProbe(by: profile.usesAuth && random.chance(perMille: 800) ? stranger : .root, member), to: member)
     }
   }
 
@@ -65,7 +67,8 @@ extension SimulatedCluster {
     request.caller = caller
     request.onResponse = { [unowned self] response in
       // A commit that failed on a full disk has published its permissions, which the oracle may not know yet.
-      guard response.error == nil, member.process?.status.isApplyStalled.load(ordering: .relaxed) == false,
+      guard caller != .root, response.error == nil,
+        member.process?.status.isApplyStalled.load(ordering: .relaxed) == false,
         !auth.mayHavePermitted(caller, since: member.enforcedIndex)
       else { return }
       throw Violation("\(member) served a read that the auth state since entry \(member.enforcedIndex) forbids")

@@ -18,21 +18,51 @@ extension SimulatedCluster {
     guard let member = pickEndpoint(), member.isAwake else {
       return queue.add(.client(number), after: random.between(1_000_000...20_000_000))
     }
-    let id = clients[number].choose(&random, revision: revision, leases: leases.recent, alarms: oracle.alarms)
-    let (asked, sent_ns, isLate) = (clients[number].request, now_ns, !isHostile)
+    let kind = random.pick(isHostile ? profile.requests : RequestKind.usualMix)
+    let id = clients[number].choose(kind, knowledge, &random)
+    let (asked, isLate) = (clients[number].request, !isHostile)
     if let words = asked.words { history.note(number, now_ns, words) }
     let request = asked.makeRequest()
-    if case .revoke(let lease) = request.command?.kind { leases.revokedByClients.insert(lease) }
     request.onResponse = { [unowned self, unowned request] response in
       if isLate, request.isApplied { member.hasServed.write = true }
       if isLate, request.rpc == .range, response.error == nil { member.hasServed.read = true }
-      try noteLease(asked, response, sent_ns: sent_ns)
       if clients[number].id == id { try receive(response, to: request, number) }
     }
     clients[number].pending = (request, member, member.life)
     // Some clients time out before the server does.
     queue.add(.timeout(client: number, id: id), after: Int64(options.requestTimeout_ns) * random.pick([1, 3]) / 2)
     try send(request, to: member)
+    if isHostile, kind == .put, random.chance(perMille: 30) { pipeline(to: member, count: 2 + random.below(8)) }
+  }
+
+  private var knowledge: SimulatedClient.Knowledge {
+    let ids = Array(1...profile.leaseIDs)
+    return .init(
+      revision: revision, leases: ids.filter { oracle.leases[$0] != nil },
+      unusedLeaseIDs: ids.filter { oracle.leases[$0] == nil }, alarms: oracle.alarms)
+  }
+
+  /// Sends puts without waiting for their responses, for long enough to span a fault. `WriteOrder` checks them.
+  private func pipeline(to member: SimulatedMember, count: Int) {
+    guard count > 0 else { return }
+    later(random.between(0...20_000_000)) { cluster in
+      guard cluster.isHostile, member.isAwake else { return }
+      let value = Array("p\(cluster.requests.count)".utf8)
+      try cluster.sendUnattended(.put(value: value), key: SimulatedClient.keys[0], to: member)
+      cluster.pipeline(to: member, count: count - 1)
+    }
+  }
+
+  /// Sends a command outside the clients' sequences. It joins the history if it is applied.
+  @discardableResult
+  func sendUnattended(
+    _ kind: ClusterCommand.Kind, key: [UInt8] = [], to member: SimulatedMember,
+    onResponse: @escaping (Response) throws -> Void = { _ in }
+  ) throws -> SimulatedRequest {
+    let request = SimulatedRequest(ClusterCommand(id: 1 << 62 | UInt64(requests.count), key: key, kind: kind))
+    (request.isUnattended, request.onResponse) = (true, onResponse)
+    try send(request, to: member)
+    return request
   }
 
   private func receive(_ response: Response, to request: SimulatedRequest, _ number: Int) throws {
@@ -52,7 +82,7 @@ extension SimulatedCluster {
     guard clients[number].id == id, let (request, member, life) = clients[number].pending else { return }
     try giveUp(number)
     guard member.life == life, random.chance(perMille: 500) else { return }
-    try guarded(member) { $0.inbox.abandon(.call(ReplyAddress(request: request.number))) }
+    try guarded(member) { $0.inbox.abandon(.call(request.reply)) }
   }
 
   /// Abandons the request. Its outcome is unknown to the client.
@@ -78,7 +108,7 @@ extension ClientRequest {
   fileprivate func makeRequest() -> SimulatedRequest {
     switch self {
     case .command(let command): return SimulatedRequest(command)
-    case .keepAlive(let lease): return SimulatedRequest(.leaseKeepAlive, LeaseRequest(lease))
+    case .keepAlive(let lease): return SimulatedRequest(renewing: lease)
     case .leaseKeys(let lease): return SimulatedRequest(.leaseTimeToLive, LeaseRequest(lease, keys: true))
     case .range(let key, let end, let revision):
       var request = RangeRequest(end.isEmpty ? .key(key) : .range(key, end: end))

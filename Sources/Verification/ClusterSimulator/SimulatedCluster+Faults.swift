@@ -11,11 +11,12 @@ enum Fault: CaseIterable {
   case partition, stall, reset, blockDialing, limitBandwidth
   case slowDisk, breakLog, breakTree, fillDisk, damageLog, damageTree, wipeDisk
   case reconfigure, transfer
+  case isolate, delay, freeze, bounce, stallDisk
 
   var weight: Int {
     switch self {
-    case .reconfigure: 5
-    case .powerCut, .powerCutInWrite, .crashBetweenEffects, .partition, .transfer: 2
+    case .reconfigure: 8
+    case .powerCut, .powerCutInWrite, .crashBetweenEffects, .partition, .transfer, .damageLog, .damageTree: 2
     default: 1
     }
   }
@@ -24,10 +25,14 @@ enum Fault: CaseIterable {
 extension SimulatedCluster {
   func injectFault(_ number: Int) throws {
     var random = SimulatedRandom(seed &* 0x9E37_79B9 &+ UInt64(number) &* 0xD1B5_4A32_D192_ED03 &+ 1)
-    queue.add(.fault(number + 1), after: random.between(20_000_000...200_000_000))
+    queue.add(.fault(number + 1), after: random.between(profile.faultInterval_ns))
     faultsSeen = number + 1
+    guard settings.faults?.contains(number) ?? true else { return }
+    if random.chance(perMille: profile.aimedPerMille) { return try aim(number, &random) }
     let fault = random.pick(profile.faults)
-    guard settings.faults?.contains(number) ?? true, let member = pickMember(&random) else { return }
+    guard let member = (random.chance(perMille: profile.leaderPerMille) ? leader() : nil) ?? pickMember(&random) else {
+      return
+    }
     note("fault \(number): \(fault)")
     try inject(fault, at: member, &random)
   }
@@ -39,7 +44,7 @@ extension SimulatedCluster {
     case .powerCutInWrite: member.process?.losesPowerInWrite = true
     case .crashBetweenEffects: member.process?.effectsLeft = random.below(60)
     case .gracefulStop: try guarded(member) { beginGracefulStop(member, $0) }
-    case .pause: pause(member, &random)
+    case .pause: pause(member, for_ns: random.between(50_000_000...500_000_000))
     case .skew: skew(member, &random)
     case .partition: partition(&random)
     case .stall, .blockDialing, .limitBandwidth: impair(member, fault, &random)
@@ -53,6 +58,14 @@ extension SimulatedCluster {
     case .wipeDisk: if canSpare(member) { try wipeDisk(member) }
     case .reconfigure: try reconfigure(&random)
     case .transfer: try moveLeader(&random)
+    case .isolate: isolate(member, &random)
+    case .delay: delay(member, &random)
+    case .freeze: freeze(member, &random)
+    case .bounce: bounce(member, &random)
+    case .stallDisk:
+      member.diskStalledUntil_ns = now_ns + timeouts(50...400, &random)
+      faults[.diskStall] += 1
+      note("the disk of \(member) stalls")
     }
   }
 
@@ -69,13 +82,27 @@ extension SimulatedCluster {
 
   // MARK: Time
 
-  private func pause(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+  /// A time within a range of percentages of the election timeout.
+  private func timeouts(_ percent: ClosedRange<Int64>, _ random: inout SimulatedRandom) -> Int64 {
+    random.between(percent) * Int64(options.election_ns) / 100
+  }
+
+  private func pause(_ member: SimulatedMember, for_ns pause_ns: Int64) {
     guard member.isAwake else { return }
-    let pause_ns = random.between(50_000_000...500_000_000)
     member.process?.pausedUntil_ns = now_ns + pause_ns
     faults[.pause] += 1
     note("\(member) pauses")
     schedule(.resume, member, after: pause_ns)
+  }
+
+  /// Pauses the machine together with its kernel. What was sent to it just before arrives after it has resumed, when
+  /// TCP sends it again.
+  private func freeze(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let (lead_ns, pause_ns) = (timeouts(0...20, &random), min(timeouts(100...300, &random), 500_000_000))
+    let until_ns = now_ns + lead_ns + pause_ns + timeouts(0...30, &random)
+    for other in members { network.stall(link(other, member), until_ns: until_ns) }
+    faults[.freeze] += 1
+    later(lead_ns) { if $0.isHostile { $0.pause(member, for_ns: pause_ns) } }
   }
 
   /// Slows the member's clock. With read leases, it slows by at most the tenth that they tolerate
@@ -107,6 +134,39 @@ extension SimulatedCluster {
     faults[isOneWay ? .lopsidedPartition : .partition] += 1
     note("\(side) \(isOneWay ? "cannot send to" : "are partitioned from") the others")
     healLater(&random)
+  }
+
+  /// Cuts the member off, alone or with one other, in one direction or in both.
+  private func isolate(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let side = [member.number] + (random.chance(perMille: 400) ? [random.pick(members).number] : [])
+    let (others, direction) = (members.map(\.number).filter { !side.contains($0) }, random.below(4))
+    if direction != 0 { network.partition(side, from: others, isOneWay: true) }
+    if direction != 1 { network.partition(others, from: side, isOneWay: true) }
+    faults[.isolation] += 1
+    note("\(side) \(["cannot hear", "cannot send to"].dropFirst(direction).first ?? "are partitioned from") the others")
+    healLater(&random)
+  }
+
+  /// Delays what the member receives, and soon afterwards what it sends. Old responses then arrive late.
+  private func delay(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let (incoming_ns, outgoing_ns) = (now_ns + timeouts(40...200, &random), now_ns + timeouts(100...400, &random))
+    for other in members { network.stall(link(other, member), until_ns: incoming_ns) }
+    faults[.clog] += 1
+    note("the links of \(member) are delayed")
+    later(timeouts(0...25, &random)) { cluster in
+      guard cluster.isHostile else { return }
+      for other in cluster.members { cluster.network.stall(cluster.link(member, other), until_ns: outgoing_ns) }
+    }
+  }
+
+  /// Restarts the process at once, while the leader waits for the others. It then still has the old process's requests.
+  private func bounce(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    guard member.process != nil else { return }
+    if let leader = leader() {
+      let until_ns = now_ns + timeouts(30...120, &random)
+      for other in members where other !== member { network.stall(link(other, leader), until_ns: until_ns) }
+    }
+    stop(member, powerCut: false, for_ns: 100_000...5_000_000)
   }
 
   private func impair(_ member: SimulatedMember, _ fault: Fault, _ random: inout SimulatedRandom) {

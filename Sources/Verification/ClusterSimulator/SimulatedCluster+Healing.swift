@@ -9,7 +9,7 @@ extension SimulatedCluster {
   /// Ends all faults, and checks L1 and R1. False if the survivors need --force-new-cluster: see `isStranded`.
   func heal() throws -> Bool {
     note("all faults end")
-    phase = .healing
+    (phase, aims) = (.healing, [])
     network.heal()
     for member in members { try repair(member) }
     let (goals, committed) = (clients.map { $0.responseCount + 3 }, oracle.applied)
@@ -18,13 +18,13 @@ extension SimulatedCluster {
     guard try run(until: deadline_ns, { unhealed(goals, committed) }) else { return false }
     note("the clients stop")
     phase = .quiet
-    // A lease has a TTL of up to 2 s, and a rejected revocation is repeated after 3 s.
+    // Long leases are revoked after a second, the others expire, and a rejected expiry is repeated after 3 s.
     return try run(until: now_ns + 6_000_000_000, leftover)
   }
 
   func repair(_ member: SimulatedMember) throws {
     setClock(of: member, perMille: 1000)
-    member.disk_ns = 100_000...1_000_000
+    (member.disk_ns, member.diskStalledUntil_ns) = (100_000...1_000_000, 0)
     if let process = member.process { (process.losesPowerInWrite, process.effectsLeft) = (false, .max) }
     // Keep the faults that have already fired: they may not have ended their process yet.
     member.log.faults = member.log.faults.filter { $0.key <= member.log.operations }

@@ -80,10 +80,11 @@ extension SimulatedCluster {
     try send(request, to: endpoint)
   }
 
-  /// Every 100 ms, releases idle snapshots and requests the removal of a member that has lost its WAL.
+  /// Every 100 ms, releases idle snapshots, uses leases, and requests the removal of a member that has lost its WAL.
   func operate() throws {
     queue.add(.operate, after: 100_000_000)
     for process in members.compactMap(\.process) { releaseIdleSnapshots(process) }
+    try exerciseLeases()
     guard let lost = invariants.membership.everybody.first(where: { member($0).condition == .withoutLog }) else {
       return
     }
@@ -105,6 +106,16 @@ extension SimulatedCluster {
     // Remove the leader more often than other members.
     let leaving = random.chance(perMille: 400) ? leader()?.id : nil
     try change(.memberRemove, MemberUpdateRequest(id: leaving ?? random.pick(state.voters)), &random)
+  }
+
+  /// Adds a member while the leader's log still begins with the first entry. Random faults come too late for that.
+  func growOnceElected() {
+    later(2_000_000) { cluster in
+      guard cluster.isHostile else { return }
+      guard cluster.leader() != nil else { return cluster.growOnceElected() }
+      var random = cluster.random.fork()
+      try cluster.add(isLearner: random.chance(perMille: 500), &random)
+    }
   }
 
   private func add(isLearner: Bool, _ random: inout SimulatedRandom) throws {

@@ -112,7 +112,11 @@ extension SimulatedCluster {
       recovered, tree, options, quotaBytes: profile.quotaBytes(ofMember: member.number),
       seeds: (random.next(), random.next()), now: instant(member)
     ) { [unowned self, unowned member] in note($0, of: member) }
-    process.runner.observer = { [unowned self] in coverage.add($0) }
+    process.runner.observer = { [unowned self, unowned process, node = process.node] in
+      coverage.add($0)
+      observe($0, process, node.standing)
+    }
+    if recovered.opened.termFile.promised != nil { forgetLease(process) }
     (member.process, process.state, process.started_ns) = (process, process.status.state, now_ns)
     coverage.add(from: .bootstrapping, to: process.state)
     hash.add(UInt64(member.number) << 32 | tree.applied.index)
@@ -140,12 +144,12 @@ extension SimulatedCluster {
   // MARK: Stops
 
   /// Stops the member. It restarts later unless it is retired.
-  func stop(_ member: SimulatedMember, powerCut: Bool) {
+  func stop(_ member: SimulatedMember, powerCut: Bool, for_ns: ClosedRange<Int64> = 5_000_000...400_000_000) {
     note("\(member) \(powerCut ? "loses power" : "ends")")
     closeSockets(of: member, silently: powerCut)
     member.stop(powerCut: powerCut, &random)
     faults[powerCut ? .powerCut : .kill] += 1
-    queue.add(.restart(member, life: member.life), after: random.between(5_000_000...400_000_000))
+    queue.add(.restart(member, life: member.life), after: random.between(for_ns))
   }
 
   /// As on SIGTERM: transfers leadership first, and then drains the requests in flight.
@@ -158,6 +162,7 @@ extension SimulatedCluster {
 
   private func stopCore(_ member: SimulatedMember, _ process: SimulatedProcess) {
     guard !process.status.isStopping.exchange(true, ordering: .relaxed) else { return }
+    if process.recipes != nil { process.signals.recipeMessages.append(.endWaiting) }
     process.inbox.deliver(.stop)
     // Allow twice the request timeout, because the member's clock may run at half speed.
     schedule(.checkStopped, member, after: 2 * Int64(options.requestTimeout_ns) + 50_000_000)
@@ -212,6 +217,8 @@ extension SimulatedCluster {
       switch event {
       case .turn(let at_ns): if at_ns == process.turnAt_ns { try turn(member, process) }
       case .reactor(let at_ns): if at_ns == process.reactorAt_ns { try resumeRequests(member, process) }
+      case .recipes(let at_ns): if at_ns == process.recipes?.turnAt_ns { try runRecipes(member, process) }
+      case .stored where now_ns < member.diskStalledUntil_ns: schedule(.stored, member, after: 20_000_000)
       case .stored:
         process.writes = (process.writes.scheduled - 1, process.writes.completed + 1)
         process.signals.isWoken = true
@@ -220,7 +227,10 @@ extension SimulatedCluster {
       case .deliver(let event): process.inbox.deliver(event)
       case .saveHistory(let history): finishSaving(history, member, process)
       case .dialed(let line, let url): completeDial(line, url, member)
-      case .resume: process.pausedUntil_ns = nil
+      case .resume:
+        process.pausedUntil_ns = nil
+        // It has waited in the member's socket.
+        read(at: member)
       case .stop: stopCore(member, process)
       case .checkStopped: if settings.clocks == .bounded { throw Violation("\(member) does not stop") }
       case .checkResponded(let request): try checkResponded(request, process)
@@ -236,7 +246,11 @@ extension SimulatedCluster {
       try body(process)
       if member.process === process { try deliverResponses(member, process) }
       if member.process === process, let reason = process.exit.take() { try exit(reason, member, process) }
-      if member.process === process { scheduleTurn(member, process) }
+      if member.process === process {
+        scheduleTurn(member, process)
+        if !process.signals.recipeMessages.isEmpty { wakeRecipes(member, process) }
+      }
+      try checkOpenGates()
     } catch  where isDeviceFault(error) {
       note("\(member) fails: \(error)")
       stop(member, powerCut: random.chance(perMille: 300))

@@ -5,59 +5,18 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
+import NeedletailServices
 import NeedletailSimulator
-
-final class SimulatedRequest {
-  let rpc: RPC
-  let body: [UInt8]
-  var caller = Proposer.root
-  /// The target of a request from one member to another.
-  var target: NodeID?
-  var command: ClusterCommand?
-  var onResponse: (Response) throws -> Void = { _ in }
-  /// Its index in `SimulatedCluster.requests`.
-  fileprivate(set) var number = 0
-  /// By its member's clock.
-  fileprivate(set) var deadline_ns = UInt64.max
-  /// Set by the response: the error if any, and the member's term at that time.
-  fileprivate var ending: (error: StatusError?, term: UInt64)?
-  fileprivate(set) var isApplied = false
-  fileprivate unowned var member: SimulatedMember?
-
-  init(_ rpc: RPC, _ request: some ProtoEncodable) { (self.rpc, body) = (rpc, request.encoded()) }
-
-  init(_ range: RangeRequest) { (rpc, body) = (.range, range.encoded()) }
-
-  init(_ command: ClusterCommand) { (rpc, body, self.command) = (command.rpc, command.request.body, command) }
-
-  fileprivate var isLinearizableRead: Bool {
-    rpc == .range && body.withUnsafeBytes { (try? RangeRequestView($0))?.serializable == false }
-  }
-
-  /// Checks S2: a request must not be submitted to Raft after its response. A proposal is bound to the term in which it
-  /// was submitted, so an entry of a later term than the response's is a violation.
-  func checkApplied(inTerm term: UInt64) throws(Violation) {
-    defer { isApplied = true }
-    guard !isApplied, let (error, endedTerm) = ending else { return }
-    guard let error else { throw Violation("request \(number) succeeded before it was applied") }
-    guard error != .noSpace, error != .tooManyRequests, term <= endedTerm else {
-      throw Violation("request \(number) was submitted or applied after it had failed with: \(error.message)")
-    }
-  }
-}
-
-extension Proposer {
-  static let root = Proposer.user(Caller(.certificate, UserTable.root, revision: .max))
-}
 
 extension SimulatedCluster {
   /// `member` must be awake.
   func send(_ request: SimulatedRequest, to member: SimulatedMember) throws {
-    (request.number, request.member) = (requests.count, member)
+    (request.number, request.member, request.sent_ns) = (requests.count, member, now_ns)
+    if let lease = request.renewal?.lease { request.renewal = (lease, oracle.leases[lease]?.grant) }
     requests.append(request)
     try guarded(member) { process in
       try serve(request, hasWaited: false, member, process)
-      if request.ending == nil {
+      if request.ending == nil, !request.isPatient {
         schedule(.checkResponded(request), member, after: Int64(options.requestTimeout_ns) + 100_000_000)
       }
     }
@@ -91,11 +50,16 @@ extension SimulatedCluster {
   }
 
   private func execute(_ request: SimulatedRequest, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
-    if request.rpc == .range { return try respond(to: request, try process.tree.range(request.body), process) }
-    let reply = ReplyAddress(request: request.number)
+    if request.rpc == .range {
+      return try respond(
+        to: request, try process.tree.range(request.body, term: process.status.headerTerm(of:)), process)
+    }
+    if request.isPatient || request.rpc == .unlock { return try beginRecipe(request, member, process) }
+    let reply = request.reply
     guard var command = request.command else {
-      return try process.inbox.submit(
-        request.rpc, request.body, reply: reply, by: request.caller, target: request.target)
+      try process.inbox.submit(request.rpc, request.body, reply: reply, by: request.caller, target: request.target)
+      if request.renewal != nil { process.renewals.append(request.number) }
+      return
     }
     var cost = try command.cost()
     let isRemoving = process.status.isRemoving.load(ordering: .relaxed)
@@ -116,6 +80,8 @@ extension SimulatedCluster {
       process.quota.release(Claim(bytes: cost))
       throw error
     }
+    process.writeOrder.admitted += 1
+    request.admission = (process.writeOrder, process.writeOrder.admitted)
   }
 
   // MARK: Waiting
@@ -184,13 +150,22 @@ extension SimulatedCluster {
         process.inbox.deliver(.served(address, status: status, body))
         continue
       }
-      try respond(to: requests[Int(address.stream)], Response(status: status, body: body), process)
+      let request = requests[Int(address.startedAt_ns)]
+      // O2
+      guard request.renewal == nil || process.renewals.popFirst() == request.number else {
+        throw Violation("\(member) responds to renewal \(request.number) before an earlier one of its stream")
+      }
+      try respond(to: request, Response(status: status, body: body), process)
     }
   }
 
   private func respond(to request: SimulatedRequest, _ response: Response, _ process: SimulatedProcess) throws {
     guard request.ending == nil else { throw Violation("request \(request.number) has two responses") }
     request.ending = (response.error, process.node.standing.term)
+    if disaster == nil, case .success(let body) = response {
+      if let header = body.withUnsafeBytes({ try? HeaderResponse($0) })?.header { try headers.check(header) }
+      if request.renewal != nil { try renewed(request, ttl: try body.withUnsafeBytes { try LeaseResponse($0).ttl }) }
+    }
     let handler = request.onResponse
     request.onResponse = { _ in }
     try handler(response)

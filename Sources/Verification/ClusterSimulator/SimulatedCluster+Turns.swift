@@ -10,12 +10,18 @@ extension SimulatedCluster {
   func turn(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
     let (events, proven) = (process.peerEvents, process.node.log.durableEnd)
     (process.turnAt_ns, process.signals.isWoken, process.peerEvents) = (.max, false, [])
+    let role = process.node.standing.role
     process.runner.turn(events) { instant(member) }
+    noteOwnConfirmation(process)
     followWrites(member, process, proven: proven)
     try checkRaft(member, process)
     guard try performEffects(member, process) else { return stop(member, powerCut: random.chance(perMille: 600)) }
     if process.isContacted { member.wasContacted = true }
-    if process.exit == nil { process.runner.core.checkInvariants() }
+    if process.exit == nil {
+      process.runner.core.checkInvariants()
+      try checkLeaseTable(member, process)
+      noteMoments(member, process, after: role)
+    }
     process.deadline_ns = process.runner.finishTurn()
     process.spins = process.deadline_ns ?? .max <= process.signals.now_ns ? process.spins + 1 : 0
     guard process.spins < 200 else { throw Violation("\(member) keeps taking turns without waiting") }
@@ -64,6 +70,7 @@ extension SimulatedCluster {
       process.effectsLeft -= 1
       hash.add(UInt64(coverage.add(effect)))
       if case .peer(.send(_, .raft(let message))) = effect { try check(sent: message, member, process) }
+      if case .grantReads(let ticket) = effect { try check(granted: ticket, member, process) }
       if case .publish(let view) = effect, view.state != process.state {
         coverage.add(from: process.state, to: view.state)
         note("\(member) is \(view.state)")
@@ -82,6 +89,7 @@ extension SimulatedCluster {
   private func check(sent message: Message, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
     try self[invariantsOf: member].check(sent: message)
     try checkAbstention(of: member, sending: message)
+    try checkCauses(sent: message, member, process)
     guard message.type == .propose else { return }
     for case .request(let number) in message.entries.map(AppliedRun.Subject.init)
     where process.signals.now_ns >= requests[number].deadline_ns {

@@ -113,6 +113,7 @@ extension SimulatedCluster {
       faults[.watchEvents] += 1
       try advance(number, i, to: last.kv.modRevision, with: response.events, compacted: compacted)
     } else {
+      try headers.check(response.header)
       faults[response.watchID == -1 ? .watchProgress : .watchNotification] += 1
       for j in watchers[number].watches.indices where watchers[number].watches[j].isCreated && (i < 0 || i == j) {
         try advance(number, j, to: revision, with: [], compacted: compacted)

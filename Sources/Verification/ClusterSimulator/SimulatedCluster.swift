@@ -2,9 +2,9 @@
 // and time. A seed decides everything that happens, so a run can be repeated.
 //
 // This is the second driver of `MemberCore`, and has no member policy. `+Processes`, `+Apply`, `+Snapshots`, `+Network`
-// and `+Requests` stand in for the server's threads. `+Clients`, `+Watches`, `+Leases`, `+Auth` and `+Members` are the
-// workloads and their checks. `+Faults` and `+Damage` inject faults, and `+Healing` checks the end of a run. In some
-// runs, `+Disasters` follows.
+// and `+Requests` stand in for the server's threads. `+Clients`, `+Watches`, `+Leases`, `+Locks`, `+Auth` and `+Members`
+// are the workloads and their checks, and `+Reads` checks the causes of stale reads. `+Faults`, `+Aims` and `+Damage`
+// inject faults, and `+Healing` checks the end of a run. In some runs, `+Disasters` follows.
 
 import NeedletailMember
 import NeedletailRaft
@@ -18,7 +18,8 @@ package final class SimulatedCluster {
     case transmit(socket: Int)
     case client(Int)
     case timeout(client: Int, id: UInt64)
-    case renew(lease: Int64)
+    /// A later step of a workload or a fault.
+    case later((SimulatedCluster) throws -> Void)
     case administer
     case probe(forwards: Bool)
     case operate
@@ -48,6 +49,17 @@ package final class SimulatedCluster {
   var oracle = StoreOracle()
   var auth = AuthOracle()
   var leases = LeaseOracle()
+  var locks = LockOracle()
+  var contenders: [Contender] = []
+  var headers = HeaderOracle()
+  /// The last entry that a member has applied which may acknowledge it.
+  var acknowledgedIndex: UInt64 = 0
+  /// The terms whose election may have ignored a read lease. See `KnownLeaseFault`.
+  var unguardedTerms: Set<UInt64> = []
+  /// The faults that wait for their moment.
+  var aims: [Aim] = []
+  /// False while a test's script drives the cluster, which no random request may disturb.
+  private(set) var hasWorkload = false
   var invariants: ClusterInvariants
   /// Membership changes that may still take effect.
   var openChanges = 0
@@ -113,16 +125,23 @@ package final class SimulatedCluster {
 
   /// Runs with faults for the configured time, then ends them and waits for the cluster to recover.
   package func run() throws -> String {
+    hasWorkload = true
     for member in members { try start(member) }
+    startContenders()
     for client in activeClients { queue.add(.client(client), after: random.between(0...5_000_000)) }
     for watcher in watchers.indices { queue.add(.watch(watcher), after: random.between(0...50_000_000)) }
     for event in [Event.fault(0), .operate, .probe(forwards: false)] { queue.add(event, after: 100_000_000) }
     if profile.usesAuth { queue.add(.administer, after: 0) }
+    if settings.faults == nil, random.chance(perMille: 150) { growOnceElected() }
     if profile.latency_ns > 0 { faults[.latency] += 1 }
     while now_ns < Int64(settings.seconds * 1e9) { try step() }
     if try heal(), profile.hasDisasters, settings.faults == nil { try runDisasters() }
     try checkDisks()
     return history.text
+  }
+
+  func later(_ delay_ns: Int64, _ body: @escaping (SimulatedCluster) throws -> Void) {
+    queue.add(.later(body), after: delay_ns)
   }
 
   var activeClients: [Int] { clients.indices.filter { settings.clients?.contains($0) ?? true } }
@@ -133,7 +152,7 @@ package final class SimulatedCluster {
     hash.add(UInt64(bitPattern: now_ns))
     switch event {
     // These belong to the first history.
-    case .client, .timeout, .renew, .administer, .probe, .operate, .watch, .fault, .retire:
+    case .client, .timeout, .later, .administer, .probe, .operate, .watch, .fault, .retire:
       if disaster == nil { try runWorkload(event) }
     case .process(let member, let life, let event): try handle(event, member, life)
     case .restart(let member, let life): if member.life == life { try restart(member) }
@@ -151,7 +170,7 @@ package final class SimulatedCluster {
     switch event {
     case .client(let client): try sendNext(client)
     case .timeout(let client, let id): try timeout(client, id)
-    case .renew(let lease): try renewLate(lease)
+    case .later(let body): try body(self)
     case .administer: try administer()
     case .probe(let forwards): try probe(forwards: forwards)
     case .operate: try operate()

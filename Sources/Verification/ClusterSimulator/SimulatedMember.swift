@@ -57,6 +57,8 @@ final class SimulatedMember: CustomStringConvertible {
   /// The numbers of the machines that know its former disk. Empty unless H5 applies to it.
   var survivors: [Int] = []
   var disk_ns: ClosedRange<Int64> = 100_000...1_000_000
+  /// No WAL write completes before then.
+  var diskStalledUntil_ns: Int64 = 0
 
   init(_ number: Int) {
     self.number = number

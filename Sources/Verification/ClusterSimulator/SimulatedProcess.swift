@@ -9,13 +9,14 @@ import NeedletailServices
 
 final class SimulatedProcess {
   enum Event {
-    /// A `turn` or `reactor` event is ignored unless its time is the one that was scheduled last.
+    /// A `turn`, `reactor` or `recipes` event is ignored unless its time is the one that was scheduled last.
     case turn(Int64)
     case reactor(Int64)
     /// A WAL write completes.
     case stored
     case apply
     case checkpoint
+    case recipes(Int64)
     /// Another thread completes a job.
     case deliver(MemberEvent)
     case saveHistory(HistoryRecord)
@@ -34,8 +35,11 @@ final class SimulatedProcess {
     var responses: [(address: ReplyAddress, status: UInt32, body: [UInt8])] = []
     /// Unread watch responses, by the watcher's number.
     var watchItems: [UInt32: [(StreamDelivery.Item, StreamDelivery)]] = [:]
+    /// The inbox of the recipe thread.
+    var recipeMessages: [RecipeCore.Message] = []
 
     func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {
+      if Origin(reactor: reactor) == .service(.recipes) { return recipeMessages.append(.delivered(delivery)) }
       for item in delivery.items where item.hasMessage {
         watchItems[item.stream.address.slot, default: []].append((item, delivery))
       }
@@ -45,6 +49,8 @@ final class SimulatedProcess {
       responses.append((address, status, [UInt8](body)))
     }
   }
+
+  static let logger = Logger(label: "simulated") { _ in SwiftLogNoOpLogHandler() }
 
   let signals = Signals()
   let tree: TreeStack
@@ -70,6 +76,11 @@ final class SimulatedProcess {
   var entriesRead = 0
   var state = MemberState.bootstrapping
   var exit: MemberExit?
+  /// The term that recovery has found on the disk.
+  let startTerm: UInt64
+  var tickets = TicketLedger()
+  /// See `KnownLeaseFault`.
+  var ignoresLeaseUntil_ns: Int64 = 0
 
   // The other threads.
   var unapplied: [ProposalList]
@@ -80,6 +91,11 @@ final class SimulatedProcess {
   var waiting = WaitingCalls(bytesMax: 2_000)
   var work: [ServiceWork] = []
   var reactorAt_ns = Int64.max
+  let writeOrder = WriteOrder()
+  /// The renewals without a response, oldest first.
+  var renewals: ArraySlice<Int> = []
+  /// Nil until the first Lock or Campaign.
+  var recipes: SimulatedRecipes?
 
   // Faults.
   /// Stopped until then, as by a debugger or a swapping host.
@@ -102,7 +118,7 @@ final class SimulatedProcess {
     _ recovered: Recovered, _ tree: TreeStack, _ options: ConsensusOptions, quotaBytes: Int64, seeds: (UInt64, UInt64),
     now: Instant, log: @escaping (LogRecord) -> Void
   ) throws(RecoveryError) {
-    (self.tree, versions) = (tree, options.versions)
+    (self.tree, versions, startTerm) = (tree, options.versions, recovered.opened.entries.hardState.term)
     let status = try NodeStatus(recovered, options)
     inbox = MemberInbox(
       recovered, status, options, clock: { [signals] in signals.now_ns }, wake: { [signals] in signals.isWoken = true })
@@ -122,7 +138,6 @@ final class SimulatedProcess {
     var options = WatchOptions()
     (options.ringBytes, options.streamBytes, options.responseBytes, options.joinBytes) = (6_000, 8_000, 3_000, 1_500)
     options.progress_ms = 50
-    let logger = Logger(label: "simulated") { _ in SwiftLogNoOpLogHandler() }
     let latch = Latch(logger) { preconditionFailure($0) }
     return WatchHub(store, status: status, sink: signals, latch: latch, options: options) {
       signals.now_ns
@@ -130,6 +145,7 @@ final class SimulatedProcess {
   }
 
   func close() {
+    recipes?.core.close()
     hub.stop()
     for var list in unapplied { list.freeAll() }
     waiting.free()
@@ -142,6 +158,7 @@ final class SimulatedProcess {
       ("pending proposals", status.proposalsPending.load(ordering: .relaxed)),
       ("pending proposal bytes", status.proposalBytesPending.load(ordering: .relaxed)),
       ("claimed bytes of the quota", quota.claimedBytes), ("waiting bytes of reads", waiting.byteCount),
+      ("calls or cleanups of locks", recipes?.core.isIdle == false ? 1 : 0),
       ("pinned snapshots", transfers.served.count), ("temporary files", transfers.file == nil ? 0 : 1),
     ]
     if let (name, count) = counters.first(where: { $0.1 != 0 }) { return "\(count) \(name)" }

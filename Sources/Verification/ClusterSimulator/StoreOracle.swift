@@ -6,7 +6,10 @@ import NeedletailMember
 import NeedletailMessages
 
 struct StoreOracle {
-  private struct Lease: Equatable {
+  struct Lease {
+    /// The index of the entry that has granted it. Leases with the same ID differ in this.
+    let grant: UInt64
+    let ttl: Int64
     var keys: Set<[UInt8]> = []
   }
 
@@ -14,7 +17,7 @@ struct StoreOracle {
   /// The index of the last applied entry.
   private(set) var applied: UInt64 = 1
   private var pairs: [[UInt8]: KeyValue] = [:]
-  private var leases: [Int64: Lease] = [:]
+  private(set) var leases: [Int64: Lease] = [:]
   /// All changes so far, in revision order and then in the order in which they were made.
   private(set) var events: [WatchEvent] = []
   private var compacted: Int64 = 0
@@ -74,9 +77,9 @@ struct StoreOracle {
       if wanted <= compacted { return .compacted }
       if wanted > revision { return .futureRevision }
       compacted = wanted
-    case .grant(let lease, _):
+    case .grant(let lease, let ttl):
       if leases[lease] != nil { return .leaseExists }
-      leases[lease] = Lease()
+      leases[lease] = Lease(grant: applied, ttl: ttl)
     case .revoke(let lease):
       guard let keys = leases[lease]?.keys else { return .leaseNotFound }
       delete(Array(keys))
@@ -86,8 +89,38 @@ struct StoreOracle {
       return .noSpace
     case .disarm(let member): alarms.remove(member)
     case .auth: break
+    case .recipe(let transaction):
+      guard let (change, needsSpace) = resolve(transaction) else { break }
+      return needsSpace && !alarms.isEmpty ? .noSpace : change.flatMap { changeMore($0) }
     }
     return nil
+  }
+
+  /// The put or the deletion that a transaction of the Lock and Election services would make now, if any. Each has one
+  /// comparison of a revision, and at most one operation in a branch.
+  func resolve(_ body: [UInt8]) -> (change: ClusterCommand?, needsSpace: Bool)? {
+    body.withUnsafeBytes { body in
+      guard let transaction = try? Transaction(parsing: body), let test = transaction.comparisons.first else {
+        return nil
+      }
+      let (key, needsSpace) = ([UInt8](test.key), transaction.putCost > 0)
+      let found = (test.target == .mod ? pairs[key]?.modRevision : pairs[key]?.createRevision) ?? 0
+      switch (found == test.number ? transaction.success : transaction.failure).first {
+      case .put(let put):
+        let value = put.ignoreValue ? pairs[key]?.value ?? [] : [UInt8](put.value)
+        let lease = put.ignoreLease ? pairs[key]?.lease ?? 0 : put.lease
+        return (ClusterCommand(id: 0, key: key, kind: .put(value: value, lease: lease)), needsSpace)
+      case .deleteRange: return (ClusterCommand(id: 0, key: key, kind: .delete(end: [])), needsSpace)
+      default: return (nil, needsSpace)
+      }
+    }
+  }
+
+  /// The key's create revision as of `revision`. Nil if it did not exist then.
+  func createRevision(of key: [UInt8], at revision: Int64) -> Int64? {
+    events(after: 0, through: revision).last { $0.kv.key == key }.flatMap {
+      $0.kind == .put ? $0.kv.createRevision : nil
+    }
   }
 
   private func isIn(_ key: [UInt8], _ low: [UInt8], _ end: [UInt8]) -> Bool {

@@ -84,13 +84,16 @@ final class TreeStack {
   }
 
   /// Throws only if the store itself fails.
-  func range(_ body: [UInt8]) throws -> Response {
+  func range(_ body: [UInt8], term: (SnapshotView) -> UInt64 = { _ in 0 }) throws -> Response {
     var out = OutBuffer()
     defer { out.free() }
     do {
       try body.withUnsafeBytes { body in
-        guard let query = RangeQuery(try RangeRequestView(body)) else { throw Violation("invalid range") }
-        try reading { try store.range($0, query, into: &out) }
+        guard var query = RangeQuery(try RangeRequestView(body)) else { throw Violation("invalid range") }
+        try reading { view in
+          query.term = term(view)
+          try store.range(view, query, into: &out)
+        }
       }
       return .success(Array(out.bytes))
     } catch let error as MVCCError where !error.isFatal {

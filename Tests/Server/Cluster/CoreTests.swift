@@ -32,23 +32,6 @@ import Testing
     #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 
-  @Test func aKeepAliveIsAnsweredOnlyAfterTheLeasesPersistedRemainingTTLIsReset() throws {
-    var table = LeaseTable()
-    table.grant(7, ttl: 600, remaining: 10, now_ns: 0)
-    var (leases, effects) = (Leases(table, ConsensusOptions(), now_ns: 0), Effects())
-    let request = MemberRequest(
-      rpc: .leaseKeepAlive, body: LeaseRequest(7).encoded(), reply: ReplyAddress(.recipes, method: 0, number: 1),
-      caller: .server, target: nil, received_ns: 1, deadline_ns: 100)
-    let undo = leases.serve(request, ResponseHeader(), canPropose: true, now_ns: 2, &effects)
-    #expect(undo?.checkpoints.map(\.remainingTTL) == [0])
-    #expect(leases.takeConfirmed(round: .max).isEmpty && effects.list.isEmpty)
-    leases.take([LeaseEvent(kind: .checkpointed, id: 7, number: 0)], now_ns: 3)
-    let again = leases.takeConfirmed(round: .max).first
-    let second = leases.serve(try #require(again), ResponseHeader(), canPropose: true, now_ns: 4, &effects)
-    let responses = effects.list.count { if case .respond = $0 { true } else { false } }
-    #expect(second == nil && responses == 1 && leases.isIdle)
-  }
-
   /// A ping that does not fit closes the connection, and the proposals before it are lost.
   @Test func aPeerSendQueueFullOfProposalsStillAcceptsAKeepalivePing() throws {
     let proposal = PeerMessage.raft(Message(.propose))

@@ -141,7 +141,9 @@ extension HTTPFrontend {
     var out = OutBuffer.fallible
     defer { out.free() }
     do throws(StatusError) {
-      guard try calls.server.getV2(calls.readView(), query, reply: reply, mayWait: calls.disk.mayWait, into: &out)
+      let view = calls.readView()
+      exchange.term = calls.server.status.headerTerm(of: view)
+      guard try calls.server.getV2(view, query, reply: reply, mayWait: calls.disk.mayWait, into: &out)
       else {
         return connection.pointee.deferResponse()
       }
@@ -208,18 +210,18 @@ extension HTTPFrontend {
     {
       text = Array(text[..<comma]) + "}\n".utf8
     }
-    let fields = fields(&calls, index: head.index, isSuccess: isSuccess)
+    let fields = fields(&calls, index: head.index, term: exchange.term, isSuccess: isSuccess)
     text.withUnsafeBytes {
       respond(connection, exchange.responseOptions, Int(head.status), $0, type: HTTPFrontend.json, fields: fields)
     }
   }
 
-  private func fields(_ calls: inout Calls, index: UInt64, isSuccess: Bool) -> String {
+  private func fields(_ calls: inout Calls, index: UInt64, term: UInt64? = nil, isSuccess: Bool) -> String {
     let status = calls.server.status
     var fields = HTTPFrontend.clusterField(&calls) + "X-Etcd-Index: \(index)\r\n"
     if isSuccess {
       fields += "X-Raft-Index: \(status.applied.load(ordering: .relaxed))\r\n"
-      fields += "X-Raft-Term: \(status.term.load(ordering: .relaxed))\r\n"
+      fields += "X-Raft-Term: \(term ?? status.appliedTerm(atRevision: .max))\r\n"
     }
     return fields
   }

@@ -13,6 +13,8 @@ final class V2Exchange {
   }
 
   let number: UInt32
+  /// For a get: the term of the view in which it began. Other responses have the latest applied term.
+  var term: UInt64?
   let method: String
   let path: [UInt8]
   let query: [UInt8]

@@ -4,6 +4,7 @@ import NeedletailBytes
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
+import NeedletailServices
 import NeedletailSimulator
 import NeedletailThreads
 import Synchronization
@@ -90,6 +91,12 @@ final class ReplicaProcess {
   func checkpoint() throws {
     try publisher.applier.checkpoint()
     status.checkpointed.store(try publisher.applier.replicaPosition().applied, ordering: .releasing)
+  }
+
+  /// The header of a serializable read.
+  var header: ResponseHeader {
+    defer { reader.unpin() }
+    return status.header(of: reader.pin(), store.identity)
   }
 
   /// All keys at the published revision.

@@ -83,6 +83,7 @@ extension ReplicaSimulation {
   func checkResponses(_ process: ReplicaProcess) throws {
     try check(clients.violation == nil, clients.violation ?? "")
     if isRoutine { try checkRoutine(process) }
+    try checkTerm(process)
     let granted = process.status.reads.grantedTicket
     for (ticket, call) in clients.reads where ticket <= granted { try checkRead(call, process) }
     clients.reads.removeAll { $0.ticket <= granted }
@@ -103,6 +104,15 @@ extension ReplicaSimulation {
     }
     let oldest_ns = clients.writes.values.filter { $0.value != nil }.map(\.call.begun_ns).min() ?? queue.now_ns
     try check(queue.now_ns < oldest_ns + 7_100 * Self.millisecond, "a write has outlived the request timeout")
+  }
+
+  /// T1, against the responses of the upstream's members. A restore makes terms incomparable.
+  private func checkTerm(_ process: ReplicaProcess) throws {
+    let header = process.header
+    guard upstream.histories.count == 1, let start = upstream.termStarts[header.raftTerm] else { return }
+    counts["header of a later term", default: 0] += 1
+    try check(
+      header.revision >= start, "revision \(header.revision) has term \(header.raftTerm), which began at \(start)")
   }
 
   /// Behind a load balancer, each new connection may lead to the faulty member again, so no time is guaranteed.

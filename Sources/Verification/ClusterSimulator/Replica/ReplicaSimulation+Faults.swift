@@ -37,6 +37,7 @@ extension ReplicaSimulation {
   private func holdElection() {
     note("election")
     (upstream.outages, upstream.term) = (upstream.outages + 1, upstream.term + 1)
+    upstream.termStarts[upstream.term] = upstream.current.revision
     later(100...2_000) { $0.upstream.outages -= 1 }
   }
 

@@ -25,6 +25,8 @@ struct SimulatedUpstream {
   var outages = 0
   /// A member sometimes reports an earlier term, as etcd's do after a snapshot.
   var term: UInt64 = 2
+  /// The revision at which each later term began.
+  var termStarts: [UInt64: UInt64] = [:]
   var isRevoked = false
   var token = 1
   var isReachable = true

@@ -1,8 +1,8 @@
-// The recipe thread's watches, and its output on client streams.
+// The watches of calls and observers, and the output on client streams.
 import NeedletailMember
 import NeedletailMessages
 
-extension RecipeThread {
+extension RecipeCore {
   func watch(
     _ key: [UInt8], _ end: [UInt8] = [], after revision: UInt64, skipsPuts: Bool = false, skipsDeletes: Bool = false,
     for target: Target
@@ -27,7 +27,7 @@ extension RecipeThread {
         return WatchCreate(view, WatchCaller(caller))
       }
     }
-    server?.watch.post(.create(watchStream, request, revision: revision))
+    hub.post(.create(watchStream, request, revision: revision))
     return id
   }
 
@@ -35,7 +35,7 @@ extension RecipeThread {
     guard let id = watch else { return }
     watch = nil
     targets[id] = nil
-    server?.watch.post(.cancel(watchStream, watchID: id))
+    hub.post(.cancel(watchStream, watchID: id))
   }
 
   func take(_ delivery: StreamDelivery) {
@@ -43,14 +43,14 @@ extension RecipeThread {
     defer { message.free() }
     var taken = 0
     for item in delivery.items {
-      server?.delivered(item)
+      hub.delivered(eventCount: item.eventCount)
       guard item.hasMessage else { continue }
       taken += item.byteCount
       message.removeAll()
       delivery.append(item, to: &message)
       if let response = try? WatchResponse(message.bytes) { take(response) }
     }
-    if taken > 0, watchStream.take(taken) { server?.watchDrained(watchStream) }
+    if taken > 0, watchStream.take(taken) { hub.streamDrained(watchStream) }
   }
 
   func take(_ response: WatchResponse) {
@@ -62,7 +62,7 @@ extension RecipeThread {
     guard !response.canceled else { return ended(response.watchID, response) }
     guard !response.events.isEmpty, let target = targets[response.watchID] else { return }
     switch target {
-    case .own(let call), .predecessor(let call): advance(call)
+    case .own(let call), .predecessor(let call): queueChanged(for: call)
     case .observer(let observer): take(response, observer)
     }
   }
@@ -76,10 +76,10 @@ extension RecipeThread {
     switch target {
     case .own(let call):
       call.ownWatch = nil
-      if isCompacted { advance(call) } else { giveUp(call, why) }
+      if isCompacted { queueChanged(for: call) } else { abandon(call, why) }
     case .predecessor(let call):
       call.predecessorWatch = nil
-      if isCompacted { advance(call) } else { giveUp(call, why) }
+      if isCompacted { queueChanged(for: call) } else { abandon(call, why) }
     case .observer(let observer):
       observer.watch = nil
       if isCompacted { look(observer) } else { end(observer, why) }
@@ -88,7 +88,6 @@ extension RecipeThread {
 
   /// The delivery that the stream's reactor receives at the end of the turn.
   func delivery(for stream: ResponseStream) -> StreamDelivery {
-    worker.assertOnThread()
     if let open = outbox[stream.address.reactor] { return open }
     let made = StreamDelivery()
     outbox[stream.address.reactor] = made

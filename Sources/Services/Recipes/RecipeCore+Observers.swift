@@ -7,17 +7,16 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 
-extension RecipeThread {
+extension RecipeCore {
   func observe(_ name: [UInt8], _ stream: ResponseStream, _ caller: Caller?) {
     delivery(for: stream).addConsumed(stream, requests: 1)
     let observer = LeaderObserver(stream, name: name, by: caller)
     observers[ObjectIdentifier(stream)] = observer
     // Wait for ReadIndex, or a client of a lagging member would see stale leaders.
-    let worker = worker
-    server?.afterReadIndex { worker.post(.readConfirmed(stream, unless: $0)) }
+    inbox.afterReadIndex { [post] in post(.observerConfirmed(stream, unless: $0)) }
   }
 
-  func readConfirmed(_ stream: ResponseStream, unless rejection: StatusError?) {
+  func confirmed(_ stream: ResponseStream, unless rejection: StatusError?) {
     guard let observer = observers[ObjectIdentifier(stream)] else { return }
     if let rejection { end(observer, rejection) } else { look(observer) }
   }
@@ -26,16 +25,11 @@ extension RecipeThread {
   func look(_ observer: LeaderObserver) {
     do throws(StatusError) {
       try withView { (view) throws(StatusError) in
-        let name = Array(observer.prefix.dropLast())
-        try server?.authorize(.observe, LeaderRequest(name).encoded(), observer.caller)
-        let oldest = try pairs(view, observer.prefix, observer.prefixEnd) { query in
-          query.target = .create
-          query.order = .ascend
-          query.limit = 1
-        }
-        observer.leader = oldest.first?.key
+        try host.authorizeObserver(of: Array(observer.prefix.dropLast()), observer.caller)
+        let oldest = try store.oldestPair(view, observer.prefix, observer.prefixEnd)
+        observer.leader = oldest?.key
         observer.next = view.word(StoreWord.revision) + 1
-        if let pair = oldest.first { tell(observer, header(view), pair) }
+        if let pair = oldest { tell(observer, header(view), pair) }
       }
       follow(observer)
     } catch {
@@ -80,7 +74,14 @@ extension RecipeThread {
     follow(observer)
   }
 
+  /// Omits a write that has changed nothing, such as that of a second Campaign with the leader's lease.
   private func tell(_ observer: LeaderObserver, _ header: ResponseHeader, _ pair: KeyValue) {
+    var hasher = Hasher()
+    hasher.combine([pair.createRevision, pair.lease, Int64(pair.key.count)])
+    for bytes in [pair.key, pair.value] { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
+    let fingerprint = hasher.finalize()
+    guard fingerprint != observer.fingerprint || mutant(.observerReportsRewrite) else { return }
+    observer.fingerprint = fingerprint
     var response = LeaderResponse()
     response.header = header
     response.kv = pair
