@@ -11,7 +11,7 @@ from harness.steps import kill_at_step
 from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, copy_directory, during, wait_for
 
 from .conftest import Steps
-from .procedures import FORCE, agreed_history, assert_exits_with, restore, save_snapshot, wipe, write_everywhere
+from .procedures import FORCE, add_voter, agreed_history, assert_exits_with, restore, save_snapshot, wipe, write_everywhere
 
 ADVICE = re.compile(r"--initial-cluster|member add|add it again|empty (data )?directory")
 # A joiner that does not know its ID yet exits if no member responds. A service manager restarts it.
@@ -122,6 +122,30 @@ def test_two_wiped_members_exit_beside_a_survivor(testbed: Testbed, is_restored:
     wiped[0].start()
     wait_for("the removed member to exit", lambda: not wiped[0].alive())
     assert "This member has no data" in wiped[0].output()
+
+
+def test_first_member_of_a_grown_cluster_is_told_to_start_as_existing(testbed: Testbed) -> None:
+    """Its flags name no other member, so after a wipe they would start a new cluster."""
+    (first,) = testbed.bootstrap(1)
+
+    def warnings(node: Node) -> int:
+        node.write(b"barrier")
+        return sum(" warn " in line and "--initial-cluster-state existing" in line for line in node.output().splitlines())
+
+    assert warnings(first) == 0
+    others = [add_voter(testbed, first) for _ in range(2)]
+    assert [warnings(node) for node in (first, *others)] == [1, 0, 0]
+    first.kill()
+    assert warnings(first.start()) == 1
+
+    first.bootstrap_flags.append("--initial-cluster-state=existing")
+    first.kill()
+    assert warnings(first.start()) == 0
+    assert_same_cluster(first, others[0])
+
+    wipe(first)
+    assert_exited_with_advice(first.start())
+    assert "elected leader" not in first.output()
 
 
 def third_founder(testbed: Testbed) -> tuple[Node, Node]:
