@@ -62,6 +62,21 @@ struct LeaseRaceTests {
     #expect(script.cluster.faults[.leaseExpiry] == 1 && script.cluster.oracle.leaseCount == 1)
   }
 
+  /// The renewal's ReadIndex round ends after the lease's deadline.
+  @Test(arguments: seeds(2)) func aLeaseDoesNotExpireWhileATimelyRenewalWaitsForItsRound(seed: UInt64) throws {
+    let cluster = try SimulatedCluster.scripted(from: seed) {
+      $0.options.election_ms == 300 && !$0.options.readsByLease
+    }
+    let members = try cluster.elect()
+    try cluster.execute(.grant(lease: 1, ttl: 1), at: members[0])
+    try cluster.advance(milliseconds: 950)
+    for follower in members.dropFirst() {
+      cluster.network.stall(cluster.link(follower, members[0]), until_ns: cluster.now_ns + 150_000_000)
+    }
+    let response = try cluster.call(SimulatedRequest(renewing: 1), at: members[0])
+    #expect(try response.get().withUnsafeBytes { try LeaseResponse($0).ttl } == 1)
+  }
+
   /// Raft accepts no proposal during a leadership transfer. This one times out, because its target is down.
   @Test(arguments: seeds(4)) func anExpiryThatRaftRejectsIsRepeatedLater(seed: UInt64) throws {
     let script = try Script(seed: seed, leases: 1...1)

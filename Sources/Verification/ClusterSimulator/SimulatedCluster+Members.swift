@@ -108,7 +108,7 @@ extension SimulatedCluster {
     try change(.memberRemove, MemberUpdateRequest(id: leaving ?? random.pick(state.voters)), &random)
   }
 
-  /// Adds a member while the leader's log still begins with the first entry. Random faults come too late for that.
+  /// Adds a member as soon as there is a leader.
   func growOnceElected() {
     later(2_000_000) { cluster in
       guard cluster.isHostile else { return }

@@ -127,12 +127,14 @@ package final class SimulatedCluster {
   package func run() throws -> String {
     hasWorkload = true
     for member in members { try start(member) }
-    startContenders()
-    for client in activeClients { queue.add(.client(client), after: random.between(0...5_000_000)) }
+    // A cluster that grows before its first clients come still has the first entry in its leader's log.
+    let idle_ns: Int64 = random.chance(perMille: 100) && settings.faults == nil ? 6 * Int64(options.election_ns) : 0
+    if idle_ns > 0 { growOnceElected() }
+    later(idle_ns) { $0.startContenders() }
+    for client in activeClients { queue.add(.client(client), after: idle_ns + random.between(0...5_000_000)) }
     for watcher in watchers.indices { queue.add(.watch(watcher), after: random.between(0...50_000_000)) }
     for event in [Event.fault(0), .operate, .probe(forwards: false)] { queue.add(event, after: 100_000_000) }
     if profile.usesAuth { queue.add(.administer, after: 0) }
-    if settings.faults == nil, random.chance(perMille: 150) { growOnceElected() }
     if profile.latency_ns > 0 { faults[.latency] += 1 }
     while now_ns < Int64(settings.seconds * 1e9) { try step() }
     if try heal(), profile.hasDisasters, settings.faults == nil { try runDisasters() }
