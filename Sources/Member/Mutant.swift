@@ -74,6 +74,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaSharesCompactionWatch
   case replicaCopiesAtGap
   case replicaResumesWithoutProgress
+  case replicaResumesForever
   case replicaObeysForeignCancellation
   case replicaAwaitsMergedWatch
   case replicaTrustsProxyCode

@@ -123,6 +123,19 @@ private struct Follower {
     #expect(follower.replication.isCompared && follower.replication.backlog.received == 30)
   }
 
+  /// Each watch delivers two new revisions, while the upstream writes `written`.
+  @Test(arguments: [1, 2, 3]) func gapsCauseABaseCopyOnlyIfTheReplicaDoesNotCatchUp(written: Int) throws {
+    var follower = try Follower()
+    follower.deliver([11, 12, 30])
+    for round in 1...10 {
+      try #require(!follower.replication.needsCopy)
+      for _ in 0..<written { follower.upstream.commit([([2], [2])]) }
+      follower.probe()
+      follower.deliver(Array(10...12 + 2 * round) + [30 + written * round])
+    }
+    #expect(follower.replication.needsCopy == (written > 1))
+  }
+
   @Test func aRestoreIsDetectedAfterAGap() throws {
     var follower = try Follower()
     follower.deliver([11, 12, 30])

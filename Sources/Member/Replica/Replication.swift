@@ -37,6 +37,8 @@ struct Replication {
   private static let restored = Phase.stale(why: "the upstream was restored")
   /// etcd sends this many revisions in one response. It is silent for longer while it reads a longer backlog.
   private static let promptBacklog: UInt64 = 1_000
+  /// After this many gaps that leave the replica no closer, the upstream writes faster than resumed watches deliver.
+  private static let futileGapsMax = 10
   private static let cancellationPause_ns = 200 * ReplicaTime.millisecond
 
   private let options: ReplicaOptions
@@ -51,6 +53,8 @@ struct Replication {
   private var stalledAt: UInt64?
   private var failedOverAt: UInt64?
   private var hasReconnected = true
+  /// The shortest gap in a watch since the replica was up to date, and the number of gaps after that one.
+  private var shortestGap: (revisions: UInt64, followers: Int)?
   /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
   /// The number of base copies that this process has installed.
@@ -274,12 +278,27 @@ struct Replication {
     backlog.receive(try watch.check.take(body))
     if watch.check.hasAdvanced, now_ns < watch.begun_ns + ReplicaTime.patience.lowerBound / 2 { watch.wasPrompt = true }
     phase = .watching(watch)
-    guard let skippedTo = watch.check.skippedTo else { return .continues }
-    effects.log(.info, "resuming the watch after a gap", ["expected": "\(watch.check.next)", "got": "\(skippedTo)"])
+    guard let skippedTo = watch.check.skippedTo else {
+      if backlog.received >= max(confirmed, watch.memberRevision ?? 0) { shortestGap = nil }
+      return .continues
+    }
     // A restart drops what is not handed, so the next watch would make no progress.
     backlog.hand(through: confirmed, &effects)
-    restart(.idle, &effects)
+    restart(phase(afterGapFrom: watch.check.next, to: skippedTo, &effects), &effects)
     return .needsProbe
+  }
+
+  private mutating func phase(afterGapFrom expected: UInt64, to got: UInt64, _ effects: inout ReplicaEffects) -> Phase {
+    if got - expected < shortestGap?.revisions ?? .max {
+      shortestGap = (got - expected, 0)
+    } else {
+      shortestGap?.followers += 1
+    }
+    guard shortestGap?.followers ?? 0 < Self.futileGapsMax || mutant(.replicaResumesForever) else {
+      return .stale(why: "the watch keeps having gaps, and does not catch up")
+    }
+    effects.log(.info, "resuming the watch after a gap", ["expected": "\(expected)", "got": "\(got)"])
+    return .idle
   }
 
   /// A watch was canceled as compacted while it awaited revision `next`, which is 0 for another client's watch.
@@ -341,7 +360,7 @@ struct Replication {
     guard succeeded else { return restart(.stale(why: "the last base copy could not be installed"), &effects) }
     // The revisions since the copy began are no reason for another one.
     (backlog, copies, hasReconnected) = (EventBacklog(applied: copy.revision), copies + 1, false)
-    (upstreamCompacted, stalledAt) = (0, nil)
+    (upstreamCompacted, stalledAt, shortestGap) = (0, nil, nil)
     effects.log(.notice, "installed a base copy", ["revision": "\(copy.revision)", "keys": "\(copy.keys)"])
     restart(isObsolete ? Self.restored : .idle, &effects)
   }

@@ -79,8 +79,9 @@ package final class ReplicaSimulation {
     (queue, process) = (EventQueue(), nil)
   }
 
+  /// A compaction at the first revision removes nothing, and no read or watch reveals it.
   private var hasFollowedCompaction: Bool {
-    (try? process?.publisher.applier.replicaPosition().compacted) ?? 0 >= upstream.current.compacted
+    max((try? process?.publisher.applier.replicaPosition().compacted) ?? 0, 1) >= upstream.current.compacted
   }
 
   private func advance(until isOver: (ReplicaSimulation) -> Bool) throws {
