@@ -83,8 +83,8 @@ extension RecoveryError: CustomStringConvertible {
     case .directoryNotEmpty(let path): "\(path) exists and is not empty: restore to another directory"
     case .nothingToJoin(let path):
       "cannot join a cluster: \(path) holds no store and --initial-cluster-state is existing, but --initial-cluster "
-        + "names no other member. Check --data-dir, list the other members, or bootstrap an empty store with "
-        + "--initial-cluster-state new"
+        + "names no other member. Check --data-dir, or list the other members. If this member has lost its data, remove it "
+        + "from its cluster and add it again. Use --initial-cluster-state new only to create a new, empty cluster"
     case .bootstrapInterrupted:
       "\(problem). Start with the same --name, --initial-cluster, --initial-cluster-token and --initial-cluster-state "
         + "as the first time. Otherwise remove the member from its cluster and add it again with an empty data directory"
