@@ -62,6 +62,7 @@ sanitize-address: deps-basic build-asan ## Run the Swift tests under the address
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
 	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads|/noBenchmarkThreadRunsUnlessAllCanStart'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
+	Tests/Embedding/sanitize.sh .build-asan/embedding
 
 sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread sanitizer
 	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread

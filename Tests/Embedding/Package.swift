@@ -20,6 +20,7 @@ let package = Package(
   ],
   targets: [
     program("embedding", "NeedletailBackend", "NeedletailSnapshot"),
+    program("lifetimes", "NeedletailTables"),
     // Their main.swift is the code of a page: run.sh writes it.
     program("embedding-page", "NeedletailBackend", "NeedletailSnapshot", "NeedletailTables"),
     program("tables-page", "NeedletailTables"),

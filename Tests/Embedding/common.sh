@@ -29,3 +29,19 @@ run_pages() {
   done
   grep -qx red "$work/pages/readme/output" || { echo "the README's example did not print its value"; exit 1; }
 }
+
+# Runs each scenario of the program `lifetimes`, which lies in the folder $1, with a short key and with one that exceeds a page.
+run_lifetimes() {
+  local scenario length folder passed=0
+  for scenario in $("$1/lifetimes"); do
+    for length in 9 20000; do
+      folder=$(mktemp -d -p "$work")
+      # Without the sanitizer, these make glibc overwrite all freed memory.
+      (cd "$folder" && GLIBC_TUNABLES=glibc.malloc.tcache_count=0:glibc.malloc.perturb=165 "$1/lifetimes" "$scenario" "$length") ||
+        { echo "lifetimes: $scenario failed with a key of $length bytes"; exit 1; }
+      passed=$((passed + 1))
+    done
+  done
+  echo "lifetimes: $passed passed"
+  [ "$passed" -gt 0 ]
+}

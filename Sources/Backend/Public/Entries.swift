@@ -13,7 +13,10 @@ public struct Entries: ~Copyable, ~Escapable {
   fileprivate var scan: BoundedScan
 
   @_lifetime(copy tree) @inline(__always)
-  fileprivate init(_ tree: Tree, reversed: Bool) { scan = BoundedScan(tree.slice, reversed: reversed) }
+  fileprivate init(_ tree: Tree, reversed: Bool) {
+    scan = BoundedScan(tree.slice, reversed: reversed)
+    scan.keepKeys(in: tree.keyPool)
+  }
 
   /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
   /// `corrupt`.

@@ -1,7 +1,5 @@
 // A cursor that works for both ordinary and packed trees.
 
-import Glibc
-
 /// A cursor over the entries of one named tree.
 @usableFromInline package struct EntryCursor: ~Copyable {
   @usableFromInline var cursor: Cursor
@@ -39,7 +37,7 @@ import Glibc
   }
 
   /// Frees the copy of a long key, which may have megabytes.
-  package mutating func trim() { if cursor.longBuffer != nil { free(cursor.longBuffer.take()) } }
+  package mutating func trim() { cursor.position.key.map(KeyMemory.init)?.freeLong() }
 
   /// `next` (1) or `previous` (-1) and then `entry`, for a cursor that is on an entry. Returns nil, without moving, if
   /// that takes more than `LeafPosition`. The last key is invalid either way.

@@ -14,9 +14,8 @@ public struct Reader: ~Copyable {
   }
 
   deinit {
-    place.pointee.handle.free()
-    place.deinitialize(count: 1)
-    place.deallocate()
+    // On a path that never returns, Swift 6.3 destroys the reader before its transaction.
+    if place.pointee.phase == .reading { place.pointee.phase = .orphaned } else { ReaderState.free(place) }
   }
 
   /// Begins a read transaction on the newest published state. The transaction ends when it goes out of scope.
@@ -43,6 +42,12 @@ public struct Reader: ~Copyable {
 /// The state that a reader's transactions need. Its address is stable, so a transaction is only two words. It is not a
 /// class, because the compiler could release an object after the reader's last use, while a transaction still exists.
 struct ReaderState: ~Copyable {
+  enum Phase {
+    case idle, reading
+    /// The `Reader` is gone, so its open transaction frees the state.
+    case orphaned
+  }
+
   let handle: ReaderHandle
   let home: HomeProcess.Mark
   unowned(unsafe) let database: Database
@@ -51,6 +56,16 @@ struct ReaderState: ~Copyable {
   var pooled: PooledReader?
   /// The most recently requested tree.
   var known = CachedTreeView()
+  var keyPool = KeyPool()
+  var phase = Phase.idle
+
+  deinit { keyPool.abandon() }
+
+  /// Frees the state of a `Reader`.
+  @inline(never) fileprivate static func free(_ place: UnsafeMutablePointer<ReaderState>) {
+    place.pointee.handle.free()
+    place.deinitialize(count: 1).deallocate()
+  }
 }
 
 /// Caches a tree's view by name and snapshot. Programs request the same few trees in consecutive short transactions,
@@ -103,10 +118,16 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   @_lifetime(immortal)
   fileprivate init(_ place: UnsafeMutablePointer<ReaderState>) {
     self.place = place
+    place.pointee.phase = .reading
     snapshot = place.pointee.handle.pin().snapshot
   }
 
-  deinit { place.pointee.handle.unpin() }
+  deinit {
+    place.pointee.keyPool.endTransaction()
+    guard _fastPath(place.pointee.phase == .reading) else { return ReaderState.free(place) }
+    place.pointee.phase = .idle
+    place.pointee.handle.unpin()
+  }
 
   /// The transaction number of the update that published this snapshot. It increases with every published update.
   public var transaction: UInt64 { place.pointee.handle.view(of: snapshot).transaction }
@@ -120,7 +141,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
     guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
     if let known = place.pointee.known.view(name, in: snapshot) {
-      return _overrideLifetime(Tree(view: known), borrowing: self)
+      return _overrideLifetime(Tree(view: known, keyPool: place.pointee.keyPool), borrowing: self)
     }
     return try findTree(name)
   }
@@ -128,10 +149,11 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   @_lifetime(borrow self)
   @inline(never) private func findTree(_ name: String) throws(DatabaseError) -> Tree {
     guard let slice = try findSlice(name) else { throw .noSuchTree(name) }
+    let pool = place.pointee.keyPool
     guard slice.packedID == 0 else {
-      return _overrideLifetime(try Tree(view: slice.view, packedID: slice.packedID), borrowing: self)
+      return _overrideLifetime(try Tree(view: slice.view, packedID: slice.packedID, keyPool: pool), borrowing: self)
     }
-    return _overrideLifetime(Tree(view: slice.view), borrowing: self)
+    return _overrideLifetime(Tree(view: slice.view, keyPool: pool), borrowing: self)
   }
 
   /// A get for `NeedletailTables`, in which a missing tree is empty.
@@ -181,19 +203,22 @@ public struct Tree: ~Escapable {
   private let first: UInt64
   /// The number of entries. O(1).
   public let count: UInt64
+  let keyPool: KeyPool
 
   @_lifetime(immortal)
-  fileprivate init(view: TreeView) {
+  fileprivate init(view: TreeView, keyPool: KeyPool) {
     self.view = view
+    self.keyPool = keyPool
     packedID = 0
     first = 0
     count = view.count
   }
 
   @_lifetime(immortal)
-  fileprivate init(view: TreeView, packedID: UInt32) throws(DatabaseError) {
+  fileprivate init(view: TreeView, packedID: UInt32, keyPool: KeyPool) throws(DatabaseError) {
     let ranks = try view.ranks(ofPackedID: packedID)
     self.view = view
+    self.keyPool = keyPool
     self.packedID = packedID
     first = ranks.lowerBound
     count = UInt64(ranks.count)
@@ -247,7 +272,9 @@ public struct Tree: ~Escapable {
 
   /// Returns an unpositioned cursor over the tree.
   @_lifetime(copy self)
-  public func cursor() -> TreeCursor { _overrideLifetime(TreeCursor(EntryCursor(view, place)), copying: self) }
+  public func cursor() -> TreeCursor {
+    _overrideLifetime(TreeCursor(EntryCursor(view, place), keyPool: keyPool), copying: self)
+  }
 }
 
 /// A cursor that moves through a tree in key order, in both directions. A step costs amortised O(1).
@@ -255,7 +282,10 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   private var cursor: EntryCursor
 
   @_lifetime(immortal)
-  fileprivate init(_ cursor: consuming EntryCursor) { self.cursor = cursor }
+  fileprivate init(_ cursor: consuming EntryCursor, keyPool: KeyPool) {
+    self.cursor = cursor
+    self.cursor.cursor.keyPool = keyPool
+  }
 
   /// Whether the cursor is positioned on an entry.
   public var isValid: Bool { cursor.isValid }

@@ -21,6 +21,9 @@ package struct BoundedScan: ~Copyable {
     direction = reversed ? -1 : 1
   }
 
+  /// Call it before `begin` if the scan's keys become views.
+  @inline(__always) mutating func keepKeys(in pool: KeyPool) { cursor.cursor.keyPool = pool }
+
   /// Selects the keys from `lower` (inclusive) to `upper` (exclusive, or nil for no bound).
   package mutating func begin(from lower: UnsafeRawBufferPointer, to upper: UnsafeRawBufferPointer?)
     throws(DatabaseError)

@@ -1,7 +1,5 @@
 // The key and the value at a cursor's position. All of these require `isValid`.
 
-import Glibc
-
 extension Cursor {
   /// The entry's value, in the page or in its overflow run. Inlined, because a call would copy the whole cursor.
   package var value: UnsafeRawBufferPointer {
@@ -46,10 +44,8 @@ extension Cursor {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let rest = try tree.source.splitLong(try tree.source.value(of: leaf, position.index), leaf).rest
     let first = tree.source.keyMax
-    free(longBuffer.take())
-    let count = first + rest.count
-    let buffer = UnsafeMutableRawBufferPointer(start: try Allocation.heap(count), count: count)
-    longBuffer = buffer.baseAddress
+    // `stored` is in the key buffer, which therefore exists.
+    let buffer = try KeyMemory(buffer: position.key.unsafelyUnwrapped).longBuffer(bytes: first + rest.count)
     buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: stored[..<first]))
     UnsafeMutableRawBufferPointer(rebasing: buffer[first...]).copyMemory(from: rest)
     return UnsafeRawBufferPointer(buffer)
@@ -99,7 +95,8 @@ extension Cursor {
 
   /// The prefix stays in the buffer while the leaf stays the same.
   @usableFromInline @inline(never) mutating func copyPrefix() {
-    let buffer = position.key ?? malloc(tree.source.keyMax &+ LeafPosition.copyWidth).unsafelyUnwrapped
+    let bytes = tree.source.keyMax &+ LeafPosition.copyWidth
+    let buffer = position.key ?? (keyPool?.take(bytes: bytes) ?? KeyMemory(bytes: bytes)).buffer
     (position.key, position.keyRest) = (buffer, buffer + leaf.prefixLength)
     position.prefixLength = leaf.prefixLength
     position.restMax = tree.source.keyMax &- leaf.prefixLength

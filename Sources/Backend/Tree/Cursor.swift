@@ -3,7 +3,6 @@
 
 import CDescent
 import CNeedletail
-import Glibc
 
 /// Valid while its reader is pinned, or in a batch until the next edit. It starts unpositioned.
 @usableFromInline package struct Cursor: ~Copyable {
@@ -26,8 +25,8 @@ import Glibc
   private(set) var scanDirection = 0
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
-  /// The last long key.
-  var longBuffer: UnsafeMutableRawPointer?
+  /// Provides the key's buffer if the cursor hands out views.
+  var keyPool: KeyPool?
   private var path: InlineArray<24, Step>
 
   @inline(__always) var leaf: LeafPage { LeafPage(position.page) }
@@ -40,10 +39,7 @@ import Glibc
     reset()
   }
 
-  deinit {
-    free(position.key)
-    free(longBuffer)
-  }
+  deinit { position.key.map(KeyMemory.init)?.release() }
 
   /// Makes this an unpositioned cursor of another view of the same database. It keeps its key buffer.
   @inline(__always) mutating func reset(to view: UnsafePointer<TreeView>) {

@@ -8,7 +8,7 @@
   key: UnsafeRawPointer, keyLength: Int, value: UnsafeRawPointer, valueLength: Int
 )
 
-/// Trivial. The cursor owns `key`.
+/// Trivial. `key` is the buffer of the cursor's `KeyMemory`.
 @usableFromInline struct LeafPosition {
   @usableFromInline var page: UnsafeRawPointer
   @usableFromInline var slots: UnsafePointer<UInt16>
