@@ -43,13 +43,13 @@ public struct KeyDecoder: ~Copyable {
     return key
   }
 
-  @usableFromInline func checkEnd() throws(Malformed) {
-    guard offset == bytes.count else { throw Malformed("the key has \(bytes.count - offset) bytes too many") }
+  @usableFromInline func checkEnd() throws(WrongParts) {
+    guard offset == bytes.count else { throw WrongParts("the key has \(bytes.count - offset) bytes too many") }
   }
 
-  @usableFromInline mutating func takeFixed(_ count: Int) throws(Malformed) -> UnsafeRawBufferPointer {
+  @usableFromInline mutating func takeFixed(_ count: Int) throws(WrongParts) -> UnsafeRawBufferPointer {
     try beginPart()
-    guard count <= bytes.count - offset else { throw Malformed("the key ends inside a part of \(count) bytes") }
+    guard count <= bytes.count - offset else { throw WrongParts("the key ends inside a part of \(count) bytes") }
     offset += count
     return UnsafeRawBufferPointer(rebasing: bytes[offset - count..<offset])
   }
@@ -67,9 +67,9 @@ public struct KeyDecoder: ~Copyable {
     return try isEscaped ? Self.unescaped(part).withUnsafeBytes(body) : body(part)
   }
 
-  private mutating func beginPart() throws(Malformed) {
+  private mutating func beginPart() throws(WrongParts) {
     terminatedPart = nil
-    if isClosed { throw Malformed("a part of the key has no terminator") }
+    if isClosed { throw WrongParts("a part of the key has no terminator") }
   }
 
   /// Finds the 00 00 that ends the next part. Nil if there is none, or if an earlier 00 is not followed by FF.

@@ -27,20 +27,31 @@ public struct TableError: Error, CustomStringConvertible {
   public let key: [UInt8]
   /// The cause, such as a `DecodingError`.
   public let underlying: any Error
+  /// The key type of a rejected `put`.
+  private var rejectedType: String?
 
   @usableFromInline init(_ kind: Kind, _ table: String, _ key: [UInt8], _ underlying: any Error) {
     (self.kind, self.table, self.key, self.underlying) = (kind, table, key, underlying)
   }
 
+  init(rejecting type: Any.Type, _ table: String, _ key: [UInt8], _ underlying: any Error) {
+    self.init(.keyDecoding, table, key, underlying)
+    rejectedType = "\(type)"
+  }
+
   /// A message with the table, the key, the cause and the remedy.
   public var description: String {
     let problem =
-      switch kind {
-      case .keyDecoding:
+      switch (kind, rejectedType) {
+      case (_, let type?):
+        "cannot put a key of the type \(type), because stored keys such as \(quotedKey) have another type; declare the "
+          + "type that wrote the table, or migrate: copy the rows into a new table, or delete each row before you put "
+          + "its replacement"
+      case (.keyDecoding, _):
         "cannot decode the stored key \(quotedKey); check that the key type is the one that wrote the table"
-      case .valueDecoding:
+      case (.valueDecoding, _):
         "cannot decode the value of the key \(quotedKey); check that the value type and the codec match the stored rows"
-      case .valueEncoding: "cannot encode the value for the key \(quotedKey)"
+      case (.valueEncoding, _): "cannot encode the value for the key \(quotedKey)"
       default: "the key is empty or too long"
       }
     return "table \(table.debugDescription): \(problem) (\(underlying))"
@@ -68,7 +79,14 @@ extension DatabaseError: LocalizedError {
   public var errorDescription: String? { description }
 }
 
-/// Why stored bytes are not a key or a string.
+/// A stored key ends inside a part, or has bytes left over. Unlike `Malformed`, that points to another key type.
+@usableFromInline struct WrongParts: Error, CustomStringConvertible {
+  @usableFromInline let description: String
+
+  init(_ description: String) { self.description = description }
+}
+
+/// Why stored bytes are not a value of a part's type, or not a string.
 @usableFromInline struct Malformed: Error, CustomStringConvertible {
   @usableFromInline let description: String
 

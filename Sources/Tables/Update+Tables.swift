@@ -5,7 +5,8 @@ import NeedletailBackend
 extension Update {
   /// Inserts or replaces the row for `key`, and creates the table if it does not exist. O(log n).
   ///
-  /// Throws `TableError` or `DatabaseError`, and then leaves the row unchanged.
+  /// Throws `TableError` or `DatabaseError`, and then leaves the row unchanged. The error is of the kind `keyDecoding` if
+  /// the table's keys were evidently written with other parts than `Key` has.
   public func put<Key, Value>(_ key: Key, _ value: Value, in table: Table<Key, Value>) throws {
     var encoder = KeyEncoder()
     key.encode(to: &encoder)
@@ -14,8 +15,30 @@ extension Update {
       do { bytes = try table.codec.encode(value) } catch {
         throw TableError(.valueEncoding, table.name, [UInt8](key), error)
       }
-      try put(key.bytes, bytes, in: tree(table.name))
+      let tree = try tree(table.name)
+      try testOnce(keyType: Key.self, in: tree) { try checkStoredKeys(of: table) }
+      try put(key.bytes, bytes, in: tree)
     }
+  }
+
+  /// Throws if neither the first nor the last stored key has the parts of `Key`. With keys of two types, the table could
+  /// not be listed with either.
+  @inline(never) private func checkStoredKeys<Key, Value>(of table: Table<Key, Value>) throws {
+    guard var cursor = try slice(named: table.name)?.cursor() else { return }
+    var rejection: TableError?
+    for isLast in [false, true] {
+      // Damage elsewhere in the table does not concern this put.
+      guard (try? isLast ? cursor.last() : cursor.first()) == true, let stored = try? cursor.key else { return }
+      do {
+        _ = try KeyDecoder.decode(stored) as Key
+        return
+      } catch let error as WrongParts {
+        rejection = TableError(rejecting: Key.self, table.name, [UInt8](stored), error)
+      } catch {
+        return
+      }
+    }
+    if let rejection { throw rejection }
   }
 
   /// Deletes the row for `key`. Returns false if there was none. O(log n). Throws `TableError` or `DatabaseError`.

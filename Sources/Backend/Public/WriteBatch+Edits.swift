@@ -59,16 +59,20 @@ extension WriteBatch {
   @inline(__always) func delete(_ key: RawSpan, in place: TreePlace) throws(DatabaseError) -> Bool {
     try beginEdit()
     let existed = try place.withKey(key) { (key) throws(DatabaseError) in try delete(place.id, key) }
-    if existed { try spillIfNeeded(isDeletion: true) }
-    return existed
+    guard existed else { return false }
+    keyTypes.noteDeletion(in: place)
+    try spillIfNeeded(isDeletion: true)
+    return true
   }
 
   func delete(from: RawSpan, to: RawSpan, in place: TreePlace) throws(DatabaseError) -> UInt64 {
-    try place.withKey(from) { (from) throws(DatabaseError) in
+    let count = try place.withKey(from) { (from) throws(DatabaseError) in
       try place.withKey(to) { (to) throws(DatabaseError) in
         try edit(isDeletion: true) { () throws(DatabaseError) in try delete(place.id, from: from, to: to) }
       }
     }
+    if count > 0 { keyTypes.noteDeletion(in: place) }
+    return count
   }
 
   func deleteAll(in place: TreePlace) throws(DatabaseError) -> UInt64 {

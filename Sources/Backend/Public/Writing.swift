@@ -161,6 +161,13 @@ extension Update {
     guard let place = try batch.place(named: name) else { return nil }
     return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
   }
+
+  /// Calls `test` unless it has passed for this type and tree, or the update has deleted from the tree.
+  @inline(__always) package func testOnce(keyType: Any.Type, in tree: TreeName, _ test: () throws -> Void) throws {
+    guard batch.keyTypes.isDue(ObjectIdentifier(keyType), in: tree.place) else { return }
+    try test()
+    batch.keyTypes.notePassed(ObjectIdentifier(keyType), in: tree.place)
+  }
 }
 
 /// A handle that identifies a tree by name. It remains valid in later updates of the same database. Calls throw

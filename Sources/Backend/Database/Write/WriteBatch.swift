@@ -40,6 +40,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) var descent = Descent()
   @exclusivity(unchecked) var expected = ExpectedLeaves()
   @exclusivity(unchecked) var cursorEdit = CursorEdit()
+  @exclusivity(unchecked) var keyTypes = KeyTypeMarks()
   let buffers: EditBuffers
 
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
@@ -96,6 +97,7 @@ package final class WriteBatch {
     isOpen = false
     descent.forgetPositions()
     replaced.removeAll()
+    keyTypes.reset()
     spillBudget = initialBudget
     scratch.reset(isPublished: isPublished)
   }
