@@ -7,7 +7,7 @@ export NEEDLETAIL=$checkout
 prepare_package "${1:-$work}"
 lay_out "$package"
 for configuration in debug release; do
-  swift=(swift build --package-path "$package" --sanitize=address -c "$configuration")
+  swift=(swift build --package-path "$package" --sanitize=address -Xswiftc -use-ld=lld -c "$configuration")
   "${swift[@]}" --product lifetimes
   # Most scenarios end with open snapshots.
   ASAN_OPTIONS=detect_leaks=0 run_lifetimes "$("${swift[@]}" --show-bin-path)"
