@@ -14,17 +14,10 @@ package final class AtomicFile {
 
   /// Creates or truncates the temporary file. With `resuming`, its contents are kept.
   package init(_ path: String, resuming: Bool = false, calls: FileCalls = FileCalls()) throws(SnapshotError) {
-    var status = stat()
-    // The rename would replace a device or a pipe with a regular file.
-    guard lstat(path, &status) != 0 || [S_IFREG, S_IFLNK].contains(status.st_mode & S_IFMT) else {
-      throw .exists(path: path)
-    }
-    // The system calls would truncate the path at a NUL byte.
-    guard !path.utf8.contains(0) else { throw .io(operation: "create", path: path, errno: EINVAL) }
+    try Self.checkDestination(path)
     self.path = path
     self.calls = calls
     temporaryPath = path + ".part"
-    for name in [path, temporaryPath] where FileLock.isInUse(name) { throw .database(.inUse(path: name)) }
     descriptor = calls.open(temporaryPath, O_RDWR | O_CLOEXEC | O_CREAT | (resuming ? 0 : O_TRUNC))
     guard descriptor >= 0 else {
       // `deinit` still runs, and would remove a partial file that could be resumed.
@@ -34,6 +27,33 @@ package final class AtomicFile {
   }
 
   deinit { abandon() }
+
+  /// Throws unless `path` and its temporary file may be replaced. A caller with slow preparations can fail early.
+  package static func checkDestination(_ path: String) throws(SnapshotError) {
+    // The system calls would truncate the path at a NUL byte.
+    guard !path.utf8.contains(0) else { throw .io(operation: "create", path: path, errno: EINVAL) }
+    try checkReplaceable(path)
+    let part = path + ".part"
+    var status = stat()
+    // Writes follow a link, and would fill a pipe or overwrite a device.
+    guard stat(part, &status) != 0 || status.st_mode & S_IFMT == S_IFREG else { throw .exists(path: part) }
+    try checkReplaceable(part)
+  }
+
+  private static func checkReplaceable(_ path: String) throws(SnapshotError) {
+    var status = stat()
+    guard lstat(path, &status) == 0 else { return }
+    // The rename would replace a device or a pipe with a regular file.
+    guard [S_IFREG, S_IFLNK].contains(status.st_mode & S_IFMT) else { throw .exists(path: path) }
+    guard !FileLock.isInUse(path) else { throw .database(.inUse(path: path)) }
+    guard try !DatabaseSignature.isDatabase(path) else { throw .exists(path: path) }
+  }
+
+  /// The message for a failed save. Other files are replaced, so `exists` alone would not explain the failure.
+  package static func message(for error: SnapshotError) -> String {
+    guard case .exists(let path) = error, (try? DatabaseSignature.isDatabase(path)) == true else { return "\(error)" }
+    return "\(path) already exists and is a database, which a snapshot never replaces: choose another path, or move it"
+  }
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
     var rest = bytes
@@ -49,9 +69,11 @@ package final class AtomicFile {
     }
   }
 
-  /// Makes the file durable under its final name, replacing any existing file.
+  /// Makes the file durable under its final name. It replaces an existing file, unless that is a database.
   package func commit() throws(SnapshotError) {
     guard calls.sync(descriptor) == 0 else { throw Self.error("sync", temporaryPath, errno) }
+    // A database may have appeared while the file was written.
+    try Self.checkReplaceable(path)
     guard calls.rename(temporaryPath, path) == 0 else { throw Self.error("rename", temporaryPath, errno) }
     isOpen = false
     Glibc.close(descriptor)

@@ -8,12 +8,14 @@ extension Database {
   ///
   /// Reads and writes continue meanwhile. Replaced pages are retained until the backup finishes, so the database grows
   /// by the amount rewritten in that time. The backup buffers two 1 MiB frames. The file is synced and appears
-  /// atomically, replacing any existing file. docs/internals/format-snapshot.md describes its format.
+  /// atomically, replacing any existing file but a database. docs/internals/format-snapshot.md describes its
+  /// format.
   ///
   /// `progress` is called about once per MiB of data and returns false to cancel.
   ///
-  /// Throws `io`, `noSpace`, `cancelled` or `database`. The last wraps `corrupt`, `readersFull`, or `inUse` if `path`
-  /// is the file of an open database.
+  /// Throws `exists` if `path`, or `path` with the suffix `.part`, is a Needletail or LMDB database, a directory, a
+  /// pipe or a device. Also throws `io`, `noSpace`, `cancelled` or `database`. The last wraps `corrupt`, `readersFull`,
+  /// or `inUse` if `path` is the file of an open database.
   @discardableResult
   public func backup(
     to path: String, progress: ((SnapshotProgress) -> Bool)? = nil

@@ -11,6 +11,7 @@ extension Salvage {
     to path: String, prepare: SnapshotPreparation = { _ in nil },
     progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
+    try AtomicFile.checkDestination(path)
     let copy = "\(path).salvaged-\(getpid())"
     let loader = try DatabaseLoader(copy, pageSize: pageSize, trees: trees)
     try run { (tree, key, value) throws(SnapshotError) in try loader.add(tree: tree, key, value) }

@@ -36,7 +36,8 @@ public enum SnapshotError: Error, Sendable, Equatable {
   case io(operation: String, path: String, errno: Int32)
   /// The file system is full. No partial file is left at `path`.
   case noSpace(path: String)
-  /// The destination already exists. A restore or a compaction never overwrites a file.
+  /// The destination already exists. A restore or a compaction never overwrites a file, and a backup never
+  /// overwrites a database.
   case exists(path: String)
   /// The source or destination database failed.
   case database(DatabaseError)

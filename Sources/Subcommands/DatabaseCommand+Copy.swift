@@ -10,9 +10,10 @@ extension DatabaseCommand {
     name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a database",
     details: """
       FILE is compressed and checksummed (docs/internals/format-snapshot.md). It is written atomically and replaces an
-      existing file. Inspect it with needletailctl snapshot status. Restore it with needletailctl snapshot restore for
-      a server, or with needletail db restore for a database file. Back up a running server with
-      needletailctl snapshot save. For a data directory, the command reports the log entries that the file lacks.
+      existing file, unless that is a Needletail or LMDB database. Inspect it with needletailctl snapshot status.
+      Restore it with needletailctl snapshot restore for a server, or with needletail db restore for a database file.
+      Back up a running server with needletailctl snapshot save. For a data directory, the command reports the log
+      entries that the file lacks.
       A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
       the skipped ones. This temporarily needs disk space for a second copy next to FILE.
       """,
@@ -28,10 +29,10 @@ extension DatabaseCommand {
     let bar = ProgressLine("backed up")
     let stream: SnapshotStream
     let header: SnapshotHeader
-    do {
+    do throws(SnapshotError) {
       stream = try SnapshotStream(database, prepare: StoreFields.prepare)
       header = try stream.save(to: line.arguments[1]) { bar.show($0) }
-    } catch { throw .failed("\(error)") }
+    } catch { throw .failed(AtomicFile.message(for: error)) }
     bar.end()
     warnOfMissingWrites(line.arguments[0], applied: header.store.index)
     print("\(line.arguments[1]): \(header.entries) entries, \(stream.progress.bytes) bytes")
@@ -51,7 +52,7 @@ extension DatabaseCommand {
     do { salvage = try Salvage(file) } catch { throw failure(error, opening: file, options) }
     do {
       header = try salvage.backup(to: output, prepare: StoreFields.prepare) { bar.show($0) }
-    } catch { throw .failed("\(error)") }
+    } catch { throw .failed(AtomicFile.message(for: error)) }
     bar.end()
     warnOfMissingWrites(path, applied: header.store.index)
     for loss in salvage.losses {

@@ -481,6 +481,18 @@ private final class Counter: @unchecked Sendable {
     #expect(server.received.isEmpty)
   }
 
+  @Test(arguments: ["", ".part"]) func snapshotSaveRefusesToOverwriteADatabase(suffix: String) throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    let folder = try TemporaryDirectory()
+    let (path, database) = (folder.path + "/file", Data("NEEDLETL".utf8))
+    try database.write(to: URL(fileURLWithPath: path + suffix))
+    let rejected = try run(server, "snapshot", "save", path)
+    #expect(rejected.status == 5 && rejected.errors.contains("\(path + suffix) already exists and is a database"))
+    #expect(FileManager.default.contents(atPath: path + suffix) == database)
+    #expect(server.received.isEmpty)
+  }
+
   @Test func protobufOutputPrintsTheEncodedResponse() throws {
     let server = try FakeServer()
     defer { server.stop() }

@@ -13,7 +13,7 @@ extension Command {
       Downloads a compressed snapshot from the one server in --endpoints, which continues to serve requests. The data
       is written to FILE.part, and renamed to FILE once it is complete, verified and durable. If you repeat an
       interrupted command within a minute and the server still has the snapshot, the download resumes. Otherwise it
-      restarts.
+      restarts. An existing FILE is replaced, unless it is a Needletail or LMDB database.
       """
   ) { line throws(Failure) in try SnapshotCommand.save(line) }
 
@@ -44,6 +44,8 @@ enum SnapshotCommand {
       throw .arguments("snapshot must be requested to one selected node, not multiple \(options.endpoints)")
     }
     try rejectSpecialFile(path)
+    // The server would keep the snapshot of a failed download for a minute.
+    do { try AtomicFile.checkDestination(path) } catch { throw .unsaved(error) }
     let client = options.makeClient()
     if try StreamedSnapshot(path).save(from: client) { return }
     if let part = PartialSnapshot.sound(path + ".part") {
@@ -102,7 +104,7 @@ enum SnapshotCommand {
       throw .client(error)
     }
     bar.end()
-    if let failure { throw .message("\(failure)", status: ExitStatus.interrupted) }
+    if let failure { throw .unsaved(failure) }
     guard let file else { throw .message("the server sent nothing", status: ExitStatus.interrupted) }
     try finish(file, path, revision)
   }
@@ -112,7 +114,7 @@ enum SnapshotCommand {
     do throws(SnapshotError) {
       try SnapshotReader(file.temporaryPath).verify()
       try file.commit()
-    } catch { throw .message("\(error)") }
+    } catch { throw .message(AtomicFile.message(for: error)) }
     StandardError.write("snapshot of revision \(revision), verified\n")
     StandardOutput.write("Snapshot saved at \(path)\n")
   }
@@ -138,6 +140,12 @@ enum SnapshotCommand {
     } catch {
       throw .message("\(error)")
     }
+  }
+}
+
+extension Failure {
+  static func unsaved(_ error: SnapshotError) -> Failure {
+    .message(AtomicFile.message(for: error), status: ExitStatus.interrupted)
   }
 }
 

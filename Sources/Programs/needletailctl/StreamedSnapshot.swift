@@ -25,14 +25,14 @@ final class StreamedSnapshot {
       throw .client(error)
     }
     defer { file?.abandon() }
-    if let failure { throw .message("\(failure)", status: ExitStatus.interrupted) }
+    if let failure { throw .unsaved(failure) }
     guard let file else { throw .message("the server sent nothing", status: ExitStatus.interrupted) }
     do throws(SnapshotError) {
       // Needletail behind a gRPC proxy sends its own format.
       let part = file.temporaryPath
       if EtcdSnapshot.isOne(part) { try EtcdSnapshot.checkDigest(part) } else { try SnapshotReader(part).verify() }
       try file.commit()
-    } catch { throw .message("\(error)", status: ExitStatus.interrupted) }
+    } catch { throw .unsaved(error) }
     StandardOutput.write("Snapshot saved at \(path)\n")
     return true
   }
