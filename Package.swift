@@ -199,8 +199,8 @@ let package = Package(
     module(
       "NeedletailSubcommands",
       dependencies: [
-        "NeedletailBackend", "NeedletailDumps", "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads",
-        "NeedletailWAL",
+        "NeedletailBackend", "NeedletailDumps", "NeedletailMember", "NeedletailMessages", "NeedletailSnapshot",
+        "NeedletailThreads", "NeedletailWAL",
       ]),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
@@ -312,7 +312,7 @@ let package = Package(
       "needletail",
       dependencies: [
         "needletail", "NeedletailBackend", "NeedletailDumps", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
-        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailTransport",
+        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSubcommands", "NeedletailTransport",
       ]),
     module("FakeServer", in: "Tests", dependencies: ["NeedletailClient", "NeedletailTransport"]),
     tests(

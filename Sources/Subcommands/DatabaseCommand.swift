@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailMessages
 import NeedletailSnapshot
 
 /// A subcommand: its name, help, flags and implementation.
@@ -143,6 +144,9 @@ extension DatabaseCommand {
           guard let value = parts.count == 2 ? String(parts[1]) : flag.isSwitch ? "true" : rest.popFirst() else {
             throw .usage("--\(name) needs a value")
           }
+          guard !flag.isSwitch || Bool(goSyntax: value) != nil else {
+            throw .usage("--\(name) takes true or false, not '\(value)'")
+          }
           values[name] = value
         } else {
           arguments.append(word)
@@ -152,7 +156,7 @@ extension DatabaseCommand {
 
     subscript(flag: Flag) -> String? { values[flag.name] }
 
-    func isOn(_ flag: Flag) -> Bool { self[flag] == "true" }
+    func isOn(_ flag: Flag) -> Bool { self[flag].flatMap { Bool(goSyntax: $0) } ?? false }
 
     /// Requires exactly `count` arguments.
     func expect(_ count: Int) throws(Failure) {

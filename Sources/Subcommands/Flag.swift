@@ -1,7 +1,7 @@
 /// A subcommand's flag.
 struct Flag: Sendable {
   let name: String
-  /// It takes no value.
+  /// It needs no value, and takes a Boolean only after `=`.
   let isSwitch: Bool
   /// The default value, as shown in the help.
   let standard: String

@@ -1,6 +1,7 @@
 // The server's flags, environment variables and configuration file are parsed as in etcd.
 import Foundation
 import NeedletailMember
+import NeedletailMessages
 import NeedletailServer
 import NeedletailTransport
 import Testing
@@ -45,7 +46,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
       let values = try FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in
         try ConfigFile([])
       }
-      #expect(values["name"] == "x" && values["pre-vote"].flatMap(Flag.boolean) == true, "\(words)")
+      #expect(values["name"] == "x" && values["pre-vote"].flatMap(Bool.init(goSyntax:)) == true, "\(words)")
     }
     #expect(try given("--data-dir=")["data-dir"] == nil && given("--wal-dir=")["wal-dir"] == "")
     // A flag's name in another etcd release is an alias.

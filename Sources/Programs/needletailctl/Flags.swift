@@ -4,6 +4,8 @@
 // No library is used, for two reasons. Arguments are bytes, because a key need not be UTF-8. And a parser based on
 // reflection takes longer to start than a put takes over the network.
 
+import NeedletailMessages
+
 /// A flag that a command takes.
 struct Flag: Sendable {
   enum Kind: Sendable {
@@ -48,19 +50,12 @@ struct ParsedLine {
 
   mutating func set(_ flag: Flag, _ text: [UInt8]) throws(Failure) {
     if flag.isToggle {
-      guard let on = ParsedLine.boolean(text) else { throw .badFlag(flag.name, text, "expected true or false") }
+      guard let on = Bool(goSyntax: String(decoding: text, as: UTF8.self)) else {
+        throw .badFlag(flag.name, text, "expected true or false")
+      }
       texts[flag.name] = on ? Array("true".utf8) : Array("false".utf8)
     } else {
       texts[flag.name] = text
-    }
-  }
-
-  /// Accepts the same spellings as Go's strconv.ParseBool, which etcdctl uses.
-  private static func boolean(_ text: [UInt8]) -> Bool? {
-    switch String(decoding: text, as: UTF8.self) {
-    case "1", "t", "T", "true", "TRUE", "True": true
-    case "0", "f", "F", "false", "FALSE", "False": false
-    default: nil
     }
   }
 

@@ -69,10 +69,9 @@ struct V2Form {
 
   func flag(_ name: String, isQuoted: Bool = true) throws(V2Failure) -> Bool? {
     guard let text = value(name) else { return nil }
-    switch String(decoding: text, as: UTF8.self) {
-    case "1", "t", "T", "TRUE", "true", "True": return true
-    case "0", "f", "F", "FALSE", "false", "False": return false
-    default: throw V2Failure(.invalidField, "invalid value for \(isQuoted ? "\"\(name)\"" : name)")
+    guard let isOn = Bool(goSyntax: String(decoding: text, as: UTF8.self)) else {
+      throw V2Failure(.invalidField, "invalid value for \(isQuoted ? "\"\(name)\"" : name)")
     }
+    return isOn
   }
 }

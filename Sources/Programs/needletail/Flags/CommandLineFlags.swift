@@ -2,6 +2,8 @@
 // is the next argument, and a boolean flag needs none. Parsing stops at `--` or at the first argument that is not a
 // flag.
 
+import NeedletailMessages
+
 struct CommandLineFlags {
   /// Keyed by canonical flag name.
   var values: [String: String] = [:]
@@ -63,7 +65,7 @@ struct CommandLineFlags {
   }
 
   private static func isOn(_ name: String, _ value: String?) throws(FlagError) -> Bool {
-    guard let isOn = Flag.boolean(value ?? "true") else {
+    guard let isOn = Bool(goSyntax: value ?? "true") else {
       throw misuse("invalid boolean value \"\(value ?? "")\" for -\(name): parse error")
     }
     return isOn

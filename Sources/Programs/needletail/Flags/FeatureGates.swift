@@ -1,5 +1,7 @@
 // etcd's --feature-gates: parsed as etcd 3.6 parses it, and mapped to the flags that have the same effect.
 
+import NeedletailMessages
+
 struct FeatureGates {
   private struct Gate {
     let name: String
@@ -49,7 +51,7 @@ struct FeatureGates {
       guard sides.count == 2 else {
         throw FeatureGates.error("missing bool value for \(name): write \(name)=true or \(name)=false")
       }
-      guard let value = Flag.boolean(sides[1]) else {
+      guard let value = Bool(goSyntax: sides[1]) else {
         throw FeatureGates.error("invalid value of \(name)=\(sides[1]): expected true or false")
       }
       values[name] = value
@@ -60,7 +62,7 @@ struct FeatureGates {
   func apply(to flags: inout [String: String]) throws(FlagError) {
     for gate in FeatureGates.gates {
       guard case .flag(let flag) = gate.effect else { continue }
-      let given = flags[flag.name].flatMap { Flag.boolean($0) }
+      let given = flags[flag.name].flatMap { Bool(goSyntax: $0) }
       if let given, let value = values[gate.name], given != value {
         throw FeatureGates.error("\(gate.name)=\(value) contradicts \(flag)=\(given): remove one of them")
       }

@@ -26,7 +26,7 @@ extension Flag {
   ) {
     let standard = String(ServerOptions.standard[keyPath: destination])
     self.init(name, .boolean, standard, aliases: aliases, help, traits: traits) { text, options in
-      options[keyPath: destination] = Flag.boolean(text) == true
+      options[keyPath: destination] = Bool(goSyntax: text) == true
     }
   }
 

@@ -90,7 +90,7 @@ struct Flag: Sendable, Equatable, CustomStringConvertible {
   func takes(_ text: String) -> Bool {
     switch kind {
     case .text: true
-    case .boolean: Flag.boolean(text) != nil
+    case .boolean: Bool(goSyntax: text) != nil
     case .integer: Flag.integer(text) != nil
     case .duration: GoDuration(text) != nil
     }
@@ -99,7 +99,7 @@ struct Flag: Sendable, Equatable, CustomStringConvertible {
   func isDefaultValue(_ text: String) -> Bool {
     switch kind {
     case .text: text == standard
-    case .boolean: Flag.boolean(text) == (Flag.boolean(standard) ?? false)
+    case .boolean: Bool(goSyntax: text) == (Bool(goSyntax: standard) ?? false)
     case .integer: Flag.integer(text) == Flag.integer(standard)
     case .duration: GoDuration(text) == GoDuration(standard)
     }
@@ -110,14 +110,6 @@ struct Flag: Sendable, Equatable, CustomStringConvertible {
     let number = kind == .duration ? GoDuration(text).map { Int($0.nanoseconds) } : Flag.integer(text)
     guard let number else { return text.isEmpty && traits.contains(.defaultWhenEmpty) }
     return number <= 0 && traits.contains(number == 0 ? .defaultWhenZero : .defaultWhenNegative)
-  }
-
-  static func boolean(_ text: String) -> Bool? {
-    switch text {
-    case "1", "t", "T", "true", "TRUE", "True": true
-    case "0", "f", "F", "false", "FALSE", "False": false
-    default: nil
-    }
   }
 
   /// Decimal, or with the prefix 0x, 0o or 0b, with underscores between digits.

@@ -168,7 +168,7 @@ struct FlagValues {
   /// Whether the flag is given with a non-default value.
   func isSet(_ flag: Flag) -> Bool { !flag.isDefaultValue(text(flag)) }
 
-  func isOn(_ flag: Flag) -> Bool { Flag.boolean(text(flag)) == true }
+  func isOn(_ flag: Flag) -> Bool { Bool(goSyntax: text(flag)) == true }
 
   func list(_ flag: Flag) -> [String] { FlagValues.parts(text(flag)) }
 
