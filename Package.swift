@@ -312,7 +312,8 @@ let package = Package(
       "needletail",
       dependencies: [
         "needletail", "NeedletailBackend", "NeedletailDumps", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
-        "NeedletailMember", "NeedletailServer", "NeedletailServices", "NeedletailSubcommands", "NeedletailTransport",
+        "NeedletailMember", "NeedletailMessages", "NeedletailServer", "NeedletailServices", "NeedletailSubcommands",
+        "NeedletailTransport", "TestSupport",
       ]),
     module("FakeServer", in: "Tests", dependencies: ["NeedletailClient", "NeedletailTransport"]),
     tests(

@@ -8,7 +8,13 @@ package struct DumpReader {
     package var hasReversedKeys = false
     /// A key may have several values, which are sorted.
     package var hasDuplicates = false
+    var hasIntegerKeys = false
+    var hasIntegerValues = false
     var encoding = DumpEncoding.bytevalue
+
+    package var kind: DatabaseKind {
+      DatabaseKind(integerKey: hasIntegerKeys, dupSort: hasDuplicates, integerDup: hasIntegerValues)
+    }
   }
 
   package struct Limits {
@@ -20,8 +26,8 @@ package struct DumpReader {
 
   /// Whether a section that `hasReversedKeys` is read. If not, it is rejected.
   package var acceptsReversedKeys = false
-  /// The same for `hasDuplicates`.
-  package var acceptsDuplicates = false
+  /// The same for a section whose `kind` is not plain.
+  package var acceptsAllKinds = false
   /// The current entry.
   package private(set) var key: [UInt8] = []
   package private(set) var value: [UInt8] = []
@@ -111,8 +117,10 @@ package struct DumpReader {
       section.name = setting
     case _ where acceptsReversedKeys && ["integerkey", "reversekey"].contains(keyword):
       if setting != "0" { section.hasReversedKeys = true }
-    case _ where acceptsDuplicates && ["duplicates", "dupsort", "dupfixed"].contains(keyword):
+    case _ where acceptsAllKinds && ["duplicates", "dupsort", "dupfixed"].contains(keyword):
       if setting != "0" { section.hasDuplicates = true }
+    case "integerkey" where acceptsAllKinds: if setting != "0" { section.hasIntegerKeys = true }
+    case "integerdup" where acceptsAllKinds: if setting != "0" { section.hasIntegerValues = true }
     default:
       // Other keywords, such as mapsize, do not affect the data.
       guard setting != "0", let (flag, advice) = Self.unsupportedFlag(keyword) else { return }

@@ -1,16 +1,8 @@
-// How a tree stores an LMDB database with sorted duplicates: docs/internals/format-keys.md.
+// The keys of a tree that stores an LMDB database with sorted duplicates: docs/internals/format-keys.md.
 //
 // The keys are those of a `Pair<[UInt8], [UInt8]>`. NeedletailTables would link Foundation into the server.
 
 package enum Duplicates {
-  /// The tree that stores the database `name` if that has duplicates.
-  package static func tree(for name: String) -> String { name + "\0" }
-
-  /// The name of the database that `tree` stores, or nil if the tree has no duplicates.
-  package static func database(in tree: String) -> String? {
-    tree.utf8.last == 0 ? String(decoding: tree.utf8.dropLast(), as: UTF8.self) : nil
-  }
-
   /// The tree's key for one value of `key`.
   package static func join(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
     var pair: [UInt8] = []

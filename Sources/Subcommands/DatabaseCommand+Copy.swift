@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailDumps
 import NeedletailMember
 import NeedletailSnapshot
 
@@ -57,7 +58,7 @@ extension DatabaseCommand {
     warnOfMissingWrites(path, applied: header.store.index)
     for loss in salvage.losses {
       let entries = loss.entries == 1 ? "1 entry" : "\(loss.entries) entries"
-      print("skipped page \(loss.page): \(entries) of tree \(loss.tree): \(loss.why)")
+      print("skipped page \(loss.page): \(entries) of tree \(DatabaseKind.title(of: loss.tree)): \(loss.why)")
     }
     let missing = salvage.losses.reduce(0) { $0 &+ $1.entries }
     print("\(output): \(header.entries) entries, \(size(output)) bytes; \(missing) entries skipped")

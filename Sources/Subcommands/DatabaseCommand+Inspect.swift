@@ -39,7 +39,7 @@ extension DatabaseCommand {
     for tree in report.trees {
       let pages = tree.leafPages + tree.branchPages
       print(
-        "tree \(title(of: tree.name)): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
+        "tree \(DatabaseKind.title(of: tree.name)): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
           + "\(tree.branchPages) branch and \(tree.overflowPages) overflow pages, "
           + "\(percent(tree.usedBytes, of: pages * UInt64(pageSize))) % full")
     }
@@ -47,10 +47,6 @@ extension DatabaseCommand {
     for problem in report.problems {
       print("page \(problem.page): \(problem.reason.rawValue)\(problem.detail.isEmpty ? "" : ": " + problem.detail)")
     }
-  }
-
-  private static func title(of tree: String) -> String {
-    Duplicates.database(in: tree).map { "\($0) (dupsort)" } ?? tree
   }
 
   private static func percent(_ part: UInt64, of whole: UInt64) -> UInt64 { whole == 0 ? 0 : part * 100 / whole }
@@ -80,7 +76,7 @@ extension DatabaseCommand {
   }
 
   private static func show(_ tree: TreeStatistics, pageSize: UInt64) {
-    print("tree \(title(of: tree.name))")
+    print("tree \(DatabaseKind.title(of: tree.name))")
     print("  entries      \(tree.entries), \(tree.keyBytes) bytes of keys, \(tree.valueBytes) of values")
     print("  levels       \(tree.levels)")
     let leafFill = percent(tree.leafBytes, of: tree.leafPages * pageSize)

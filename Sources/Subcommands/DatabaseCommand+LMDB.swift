@@ -16,7 +16,7 @@ extension DatabaseCommand {
 
       A missing FILE is created, with its directory. Otherwise the entries are added, and replace those with the same key.
       The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
-      Named databases may have dupsort. Databases with integerkey, reversekey, integerdup or reversedup are rejected.
+      Named databases may have dupsort, integerkey and integerdup. Databases with reversekey or reversedup are rejected.
       Avoid mdb_dump -p: some versions do not escape backslashes, which makes the dump ambiguous.
       """
   ) { line throws(Failure) in

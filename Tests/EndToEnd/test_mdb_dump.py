@@ -126,9 +126,9 @@ def test_map_size_covers_all_trees(store: Store, tmp_path: Path) -> None:
     assert b"Entries: 10000\n" in output(run("mdb_stat", "-s", "b", copy))
 
 
-def duplicates(pairs: list[tuple[bytes, bytes]], name: str) -> bytes:
+def duplicates(pairs: list[tuple[bytes, bytes]], name: str, flags: str = "dupsort=1") -> bytes:
     data = "".join(f" {key.hex()}\n {value.hex()}\n" for key, value in pairs)
-    return section({}, name, "dupsort=1").replace(b"DATA=END", data.encode() + b"DATA=END")
+    return section({}, name, flags).replace(b"DATA=END", data.encode() + b"DATA=END")
 
 
 def test_duplicates_return_to_lmdb_unchanged(store: Store, tmp_path: Path) -> None:
@@ -141,6 +141,25 @@ def test_duplicates_return_to_lmdb_unchanged(store: Store, tmp_path: Path) -> No
         dumps = [output(run("mdb_dump", *selection, path)).splitlines() for path in (source, copy)]
         original, copied = ([line for line in dump if not line.startswith(b"mapsize=")] for dump in dumps)
         assert copied == original and b"dupsort=1" in copied
+
+
+@pytest.mark.parametrize("size", [4, 8])
+def test_integers_return_to_lmdb_unchanged(store: Store, tmp_path: Path, size: int) -> None:
+    numbers = [number.to_bytes(size, "little") for number in (256, 0, 1, 255, 65536, 2 ** (8 * size - 1), 2 ** (8 * size) - 1)]
+    pairs = [(key, value) for key in numbers for value in numbers]
+    keys, values = "integerkey=1\n", "dupsort=1\ndupfixed=1\nintegerdup=1"
+    source = lmdb(tmp_path / "source", section(dict.fromkeys(numbers, b"v"), "k", keys.strip()) + duplicates(pairs, "kd", keys + "dupsort=1")
+                  + duplicates(pairs, "i", values) + duplicates(pairs, "ki", keys + values))
+    assert b"154 entries imported" in output(store.load(output(run("mdb_dump", source)) + output(run("mdb_dump", "-a", source))))
+    for command in ("check", "stats"):
+        assert b"tree ki (integerkey, dupsort, integerdup)" in output(run(*store.db, command, store.path))
+    exported = output(store.export())
+    dumps = [output(run("mdb_dump", "-a", path)).splitlines() for path in (source, lmdb(tmp_path / "copy", exported))]
+    original, copied = ([line for line in dump if not line.startswith(b"mapsize=")] for dump in dumps)
+    assert copied == original
+    # mdb_load would sort the entries, so only the export shows that the trees have LMDB's order.
+    assert list(parse(exported)["k"]) == sorted(numbers, key=lambda number: number[::-1])
+    assert parse(exported) == {"": {}} | parse(b"\n".join([*original, b""]))
 
 
 @pytest.mark.parametrize(("first", "second", "message"), [
@@ -172,7 +191,15 @@ def test_a_directory_may_have_either_file_name(store: Store, tmp_path: Path) -> 
     assert "two Needletail databases" in error(run(*store.db, "stats", directory))
 
 
-@pytest.mark.parametrize("flag", ["integerdup", "reversedup", "integerkey", "reversekey"])
+@pytest.mark.parametrize("flags", [[], ["--skip-damaged=1"]])
+def test_a_backup_does_not_replace_an_lmdb_database(store: Store, tmp_path: Path, flags: list[str]) -> None:
+    target = lmdb(tmp_path / "environment", section({b"k": b"lmdb"})) / "data.mdb"
+    output(store.load(section({b"k": b"ours"})))
+    assert "is a database" in error(run(*store.db, "backup", store.path, target, *flags))
+    assert parse(output(run("mdb_dump", target.parent))) == {"": {b"k": b"lmdb"}}
+
+
+@pytest.mark.parametrize("flag", ["reversedup", "reversekey"])
 def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) -> None:
     source = lmdb(tmp_path / "source", section({b"1234": b"5678"}, "odd", f"{flag}=1" + "\ndupsort=1" * flag.endswith("dup")))
     assert f"database 'odd' uses {flag}" in error(store.load(output(run("mdb_dump", "-a", source))))

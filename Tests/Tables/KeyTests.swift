@@ -55,6 +55,17 @@ struct KeyTests {
     }
   }
 
+  @Test func theIntegersOfADumpAreUnsignedParts() {
+    let entry: DatabaseKind.Entry = ([2, 1, 0, 0], [7, 0, 0, 0, 0, 0, 0, 0x80])
+    let (key, value): (UInt32, UInt64) = (258, 1 << 63 + 7)
+    #expect(DatabaseKind.integerKeys.encode(entry).key == KeyEncoder.encode(key))
+    #expect(DatabaseKind.integerDuplicates.encode(entry).key == KeyEncoder.encode(Pair(entry.key, value)))
+    // In a pair, the key is escaped and terminated like any byte array.
+    let bytes = KeyEncoder.encode(key)
+    #expect(DatabaseKind.integerKeysWithDuplicates.encode(entry).key == KeyEncoder.encode(Pair(bytes, entry.value)))
+    #expect(DatabaseKind.integerKeysAndDuplicates.encode(entry).key == KeyEncoder.encode(Pair(bytes, value)))
+  }
+
   @Test func aStructAndNestedPairsWithTheSamePartsHaveTheSameBytes() {
     #expect(KeyEncoder.encode(Visit(day: 1, page: "a\0")) == KeyEncoder.encode(Pair(Int16(1), "a\0")))
     #expect(KeyEncoder.encode(Pair(Pair("a", "b"), "c")) == KeyEncoder.encode(Pair("a", Pair("b", "c"))))

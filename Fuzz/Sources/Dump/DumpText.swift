@@ -12,7 +12,7 @@ struct DumpSection: Equatable {
 
   /// Nil for the unnamed database.
   var name: [UInt8]?
-  var hasDuplicates = false
+  var kind = DatabaseKind.plain
   var entries: [Entry] = []
 }
 
@@ -23,7 +23,8 @@ enum DumpText {
   private static let lines = [
     "", " ", "VERSION=3", "VERSION=4", "HEADER=END", "DATA=END", "format=print", "format=bytevalue", "format=",
     "type=hash",
-    "database=", "database=a\r", "database=\0", "dupsort=1", "dupsort=0", "integerkey=1", "=", " 6", " 61", " \\",
+    "database=", "database=a\r", "database=\0", "dupsort=1", "dupsort=0", "integerkey=1", "integerdup=1", "=", " 6",
+    " 61", " \\",
     " \\\\",
     " \\5", " \\41", String(repeating: "x", count: 5_000),
   ]
@@ -32,10 +33,23 @@ enum DumpText {
 
   static func sections(_ input: inout Input) -> [DumpSection] {
     (0...input.byte() & 3).map { _ in
-      DumpSection(
-        name: input.byte() & 3 == 0 ? nil : input.pick(names), hasDuplicates: input.byte() & 7 == 0,
-        entries: (0..<input.byte() & 7).map { _ in entry(&input) })
+      let name = input.byte() & 3 == 0 ? nil : input.pick(names)
+      let kind = input.byte() & 3 == 0 ? input.pick(DatabaseKind.allCases) : .plain
+      let sizes: [Int] = input.pick([[4], [8], [4, 4, 8], [4, 4, 3]])
+      var entries = (0..<input.byte() & 7).map { _ in entry(&input) }
+      for i in entries.indices {
+        if kind.hasIntegerKeys { entries[i].key = integer(sizes, &input) }
+        if kind.hasIntegerValues { entries[i].value = integer(sizes, &input) }
+      }
+      return DumpSection(name: name, kind: kind, entries: entries)
     }
+  }
+
+  /// There are few different integers, so that keys repeat.
+  private static func integer(_ sizes: [Int], _ input: inout Input) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: input.pick(sizes))
+    bytes[Int(input.byte() & 1)] = input.byte() & 3
+    return bytes
   }
 
   private static func entry(_ input: inout Input) -> DumpSection.Entry {
@@ -53,7 +67,7 @@ enum DumpText {
     for section in sections {
       var writer = DumpWriter(encoding: input.bool() ? .print : .bytevalue, mapSize: 1 << 20) { text += $0 }
       writer.beginSection(
-        name: section.name.map { String(decoding: $0, as: UTF8.self) }, hasDuplicates: section.hasDuplicates)
+        name: section.name.map { String(decoding: $0, as: UTF8.self) }, kind: section.kind)
       for bytes in section.entries.flatMap({ [$0.key, $0.value] }) { try writer.add(bytes.span.bytes) }
       try writer.endSection()
     }

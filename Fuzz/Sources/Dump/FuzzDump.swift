@@ -51,11 +51,11 @@ private func reader(_ text: [UInt8], _ chunkSize: Int) -> DumpReader {
 
 private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], DumpError> {
   var reader = reader(text, chunkSize)
-  reader.acceptsDuplicates = true
+  reader.acceptsAllKinds = true
   var sections: [DumpSection] = []
   do {
     while let header = try reader.nextSection() {
-      var section = DumpSection(name: header.name.map { Array($0.utf8) }, hasDuplicates: header.hasDuplicates)
+      var section = DumpSection(name: header.name.map { Array($0.utf8) }, kind: header.kind)
       while try reader.nextEntry() { section.entries.append(.init(key: reader.key, value: reader.value)) }
       sections.append(section)
     }
@@ -74,18 +74,27 @@ private func importing(_ sections: [DumpSection], into before: Contents) -> Cont
   var contents = before
   for section in sections {
     let name = section.name ?? unnamed
-    let (tree, other) = section.hasDuplicates ? (name + [0], name) : (name, name + [0])
-    guard contents[other] == nil, other != unnamed else { return nil }
-    let entries = section.entries.map {
-      section.hasDuplicates ? (Duplicates.join($0.key, $0.value), []) : ($0.key, $0.value)
-    }
-    contents[tree, default: [:]].merge(entries) { $1 }
+    let kind = section.kind
+    let trees = DatabaseKind.allCases.map { name + Array($0.tree(for: "").utf8) }
+    let tree = name + Array(kind.tree(for: "").utf8)
+    guard trees.allSatisfy({ $0 == tree || contents[$0] == nil }), kind == .plain || name != unnamed else { return nil }
+    contents[tree, default: [:]].merge(
+      section.entries.map { kind.encode(($0.key, $0.value)) }.map { ($0.key, $0.value) }
+    ) { $1 }
+    guard hasValidIntegers(contents[tree, default: [:]].compactMap { kind.decode($0) }, kind) else { return nil }
   }
   guard hasUnnamed || before[unnamed] != nil else { return contents }
   for name in names where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
     contents[unnamed]?[name] = nil
   }
   return contents
+}
+
+private func hasValidIntegers(_ entries: [DatabaseKind.Entry], _ kind: DatabaseKind) -> Bool {
+  func areIntegers(_ items: [[UInt8]]) -> Bool { [4, 8].contains { size in items.allSatisfy { $0.count == size } } }
+  guard !kind.hasIntegerKeys || areIntegers(entries.map { $0.key }) else { return false }
+  let groups = Dictionary(grouping: entries) { $0.key }
+  return !kind.hasIntegerValues || groups.values.allSatisfy { group in areIntegers(group.map { $0.value }) }
 }
 
 /// Returns the error for which the dump was rejected, and throws any other.
@@ -111,7 +120,7 @@ private func checkRoundTrip(_ database: Database, _ contents: Contents, _ encodi
   if let error = try load(text, into: copy) { throw error }
   let copied = try copy.allContents()
   var expected = contents
-  for name in contents.keys.filter({ $0 != unnamed }).map({ $0.last == 0 ? Array($0.dropLast()) : $0 })
+  for name in contents.keys.filter({ $0 != unnamed }).map({ Array($0.prefix { $0 != 0 }) })
   where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
     expected[unnamed]?[name] = nil
   }

@@ -14,16 +14,17 @@ struct DumpExport {
   /// Checks the tree `only`, or all trees, before any output: mdb_load would keep the first part of a failed export.
   init(_ snapshot: borrowing ReadTransaction, only: String?, progress: (_ entries: UInt64) -> Void) throws {
     let all = try snapshot.treeNames()
-    let names = only.map { [Self.tree(named: $0, among: all)] } ?? all
+    let names = only.map { Self.trees(named: $0, among: all) } ?? all
     // mdb_load puts a section without a name into the database that was named last.
     trees = names.filter { $0 == DumpFormat.unnamedTree } + names.filter { $0 != DumpFormat.unnamedTree }
     databases = Set(
-      trees.filter { $0 != DumpFormat.unnamedTree }.map { Array((Duplicates.database(in: $0) ?? $0).utf8) })
+      trees.filter { $0 != DumpFormat.unnamedTree }.map { Array(DatabaseKind.database(in: $0).name.utf8) })
     try checkNamesDiffer()
     for tree in trees {
       try checkName(of: tree, snapshot)
+      let (name, kind) = DatabaseKind.database(in: tree)
       try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
-        try count(key: key.byteCount, value: value.byteCount, tree)
+        try count(key: key.byteCount, value: value.byteCount, name, kind)
         progress(entries)
       }
     }
@@ -40,8 +41,8 @@ struct DumpExport {
     }
     var written: UInt64 = 0
     for tree in trees {
-      let name = Duplicates.database(in: tree)
-      writer.beginSection(name: tree == DumpFormat.unnamedTree ? nil : name ?? tree, hasDuplicates: name != nil)
+      let (name, kind) = DatabaseKind.database(in: tree)
+      writer.beginSection(name: tree == DumpFormat.unnamedTree ? nil : name, kind: kind)
       try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
         try writer.add(key)
         try writer.add(value)
@@ -52,11 +53,10 @@ struct DumpExport {
     }
   }
 
-  /// A command line cannot contain the mark of a tree with duplicates.
-  private static func tree(named name: String, among trees: [String]) -> String {
-    let marked = Duplicates.tree(for: name)
-    let exists = { (name: String) in trees.contains { $0.utf8.elementsEqual(name.utf8) } }
-    return !exists(name) && exists(marked) ? marked : name
+  /// A command line cannot contain the suffix of a tree with flags. Reading a missing tree reports it.
+  private static func trees(named name: String, among trees: [String]) -> [String] {
+    let found = trees.filter { DatabaseKind.database(in: $0).name.utf8.elementsEqual(name.utf8) }
+    return found.isEmpty ? [name] : found
   }
 
   /// Visits the keys and values as LMDB stores them.
@@ -64,10 +64,11 @@ struct DumpExport {
     of tree: String, in snapshot: borrowing ReadTransaction, _ databases: Set<[UInt8]>,
     _ visit: (RawSpan, RawSpan) throws -> Void
   ) throws {
-    let name = Duplicates.database(in: tree)
+    let (name, kind) = DatabaseKind.database(in: tree)
+    var previous: DatabaseKind.Entry?
     var entries = try snapshot.tree(tree).entries()
     while let entry = try entries.next() {
-      guard let name else {
+      guard kind != .plain else {
         // mdb_load makes its own record of each named database. `python -m needletail run` imitates them.
         if tree == DumpFormat.unnamedTree, isRecord(entry.value),
           databases.contains(entry.key.withUnsafeBytes { Array($0) })
@@ -77,9 +78,15 @@ struct DumpExport {
         try visit(entry.key, entry.value)
         continue
       }
-      guard entry.value.isEmpty, let (key, value) = Duplicates.split(entry.key.withUnsafeBytes { Array($0) }),
-        !key.isEmpty
-      else { throw DumpError("tree '\(name)' has an entry that is not a duplicate: export the others with --tree") }
+      let stored = (key: entry.key.withUnsafeBytes { Array($0) }, value: entry.value.withUnsafeBytes { Array($0) })
+      guard let (key, value) = kind.decode(stored) else {
+        throw DumpError("tree '\(name)' has an entry that is not a duplicate: export the others with --tree")
+      }
+      // Swift and C can write any bytes into such a tree, and LMDB would compare them out of bounds.
+      if let fault = kind.sizeFault(of: (key, value), beside: previous) {
+        throw DumpError("tree '\(name)' has \(fault.reason): export the others with --tree")
+      }
+      previous = (key, value)
       try visit(key.span.bytes, value.span.bytes)
     }
   }
@@ -88,13 +95,12 @@ struct DumpExport {
     value.byteCount == 48 && DumpFormat.isDatabaseRecord(value.withUnsafeBytes { Array($0) })
   }
 
-  private mutating func count(key: Int, value: Int, _ tree: String) throws(DumpError) {
-    let name = Duplicates.database(in: tree)
+  private mutating func count(key: Int, value: Int, _ name: String, _ kind: DatabaseKind) throws(DumpError) {
     // LMDB stores duplicates as keys.
-    let (what, size) = name != nil && value > key ? ("value", value) : ("key", key)
+    let (what, size) = kind.hasDuplicates && value > key ? ("value", value) : ("key", key)
     guard size <= DumpFormat.lmdbKeyMax else {
       throw DumpError(
-        "tree '\(name ?? tree)' has a \(what) of \(size) bytes, but LMDB's limit is \(DumpFormat.lmdbKeyMax): "
+        "tree '\(name)' has a \(what) of \(size) bytes, but LMDB's limit is \(DumpFormat.lmdbKeyMax): "
           + "shorten such \(what)s, or export the other trees with --tree")
     }
     entries += 1
@@ -103,15 +109,19 @@ struct DumpExport {
   }
 
   private func checkNamesDiffer() throws(DumpError) {
-    let all = Set(trees.map { Array($0.utf8) })
-    for name in trees.compactMap(Duplicates.database) where all.contains(Array(name.utf8)) {
-      throw DumpError("'\(name)' is both a plain tree and one with duplicates: export the other trees with --tree")
+    var seen: [[UInt8]: String] = [:]
+    for tree in trees {
+      let name = DatabaseKind.database(in: tree).name
+      guard let other = seen.updateValue(tree, forKey: Array(name.utf8)) else { continue }
+      throw DumpError(
+        "'\(name)' is both the tree \(DatabaseKind.title(of: other)) and the tree \(DatabaseKind.title(of: tree)): "
+          + "drop one of them, or export the other trees with --tree")
     }
   }
 
   private func checkName(of tree: String, _ snapshot: borrowing ReadTransaction) throws {
     guard tree != DumpFormat.unnamedTree else { return }
-    let name = Duplicates.database(in: tree) ?? tree
+    let name = DatabaseKind.database(in: tree).name
     let bytes = Array(name.utf8)
     guard 1...DumpFormat.lmdbKeyMax ~= bytes.count, !bytes.contains(where: "\0\r\n".utf8.contains) else {
       throw DumpError(

@@ -16,7 +16,7 @@ struct DumpImport {
 
   init(_ reader: DumpReader, progress: @escaping (_ entries: UInt64) -> Void) {
     self.reader = reader
-    self.reader.acceptsDuplicates = true
+    self.reader.acceptsAllKinds = true
     self.progress = progress
   }
 
@@ -47,36 +47,70 @@ struct DumpImport {
           + "change the name in the dump's database= line")
     }
     let tree = try update.tree(claimTree(for: section))
+    let kind = section.kind
+    var previous: DatabaseKind.Entry?
     while try reader.nextEntry() {
-      if section.hasDuplicates {
-        try Self.store(Duplicates.join(reader.key, reader.value), [], in: tree, update)
-      } else {
-        try Self.store(reader.key, reader.value, in: tree, update)
+      let entry = (key: reader.key, value: reader.value)
+      if kind.hasIntegers {
+        // The tree may have older entries, and the dump may be unsorted.
+        if previous == nil || (kind.hasIntegerValues && previous?.key != entry.key) {
+          previous = try Self.neighbour(of: entry.key, kind, in: tree, update)
+        }
+        try checkSizes(of: entry, beside: previous, in: section)
+        previous = entry
       }
+      let stored = kind.encode(entry)
+      try Self.store(stored.key, stored.value, in: tree, update)
       if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) { unmatchedRecords += 1 }
       entries += 1
       progress(entries)
     }
   }
 
-  /// A name stands for a plain tree or for one with duplicates, never for both.
+  /// A name stands for one tree only, whatever its flags.
   private mutating func claimTree(for section: DumpReader.Section) throws(DumpError) -> String {
-    let name = section.name ?? DumpFormat.unnamedTree
-    guard !section.hasDuplicates || name != DumpFormat.unnamedTree else {
+    let (name, kind) = (section.name ?? DumpFormat.unnamedTree, section.kind)
+    guard kind == .plain || name != DumpFormat.unnamedTree else {
       throw DumpError(
         line: reader.line,
-        "the tree '\(name)' cannot have duplicates: give the database another name in a database= line of the dump")
+        "the tree '\(name)' cannot have \(kind.hasIntegers ? Self.flags(of: kind) : "duplicates"): "
+          + "give the database another name in a database= line of the dump")
     }
-    let marked = Duplicates.tree(for: name)
-    let (tree, other) = section.hasDuplicates ? (marked, name) : (name, marked)
-    guard !trees.contains(Array(other.utf8)) else {
+    for other in DatabaseKind.allCases where other != kind && trees.contains(Array(other.tree(for: name).utf8)) {
+      let difference =
+        kind.hasIntegers || other.hasIntegers
+        ? "with \(Self.flags(of: other)), but the dump has \(Self.flags(of: kind))"
+        : "\(other.hasDuplicates ? "with" : "without") duplicates"
       throw DumpError(
-        line: reader.line,
-        "the tree '\(name)' exists \(section.hasDuplicates ? "without" : "with") duplicates: "
-          + "change the name in the dump's database= line")
+        line: reader.line, "the tree '\(name)' exists \(difference): change the name in the dump's database= line")
     }
+    let tree = kind.tree(for: name)
     trees.insert(Array(tree.utf8))
     return tree
+  }
+
+  private static func flags(of kind: DatabaseKind) -> String {
+    kind == .plain ? "no flags" : kind.flags.joined(separator: " and ")
+  }
+
+  private func checkSizes(
+    of entry: DatabaseKind.Entry, beside other: DatabaseKind.Entry?, in section: DumpReader.Section
+  ) throws(DumpError) {
+    guard let fault = section.kind.sizeFault(of: entry, beside: other) else { return }
+    throw DumpError(
+      line: fault.isInKey ? reader.line - 1 : reader.line,
+      "database '\(section.name ?? "")' has \(fault.reason): correct the entry, or dump the others with mdb_dump -s")
+  }
+
+  /// An entry of the tree, which has `key` if any has. Its value is left out unless it is a duplicate.
+  private static func neighbour(
+    of key: [UInt8], _ kind: DatabaseKind, in tree: TreeName, _ update: borrowing Update
+  ) throws(DatabaseError) -> DatabaseKind.Entry? {
+    let start = kind.encode((key, [])).key
+    var cursor = try update.cursor(in: tree)
+    if try !cursor.seek(start.span.bytes) { _ = try cursor.last() }
+    guard let found = try cursor.key() else { return nil }
+    return kind.decode((found.withUnsafeBytes { Array($0) }, []))
   }
 
   private static func store(

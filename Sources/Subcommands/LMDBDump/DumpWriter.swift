@@ -18,10 +18,13 @@ struct DumpWriter {
   }
 
   /// `name` is nil for the unnamed database.
-  mutating func beginSection(name: String?, hasDuplicates: Bool = false) {
+  mutating func beginSection(name: String?, kind: DatabaseKind = .plain) {
     let database = name.map { "database=\($0)\n" } ?? ""
     buffer += "VERSION=3\nformat=\(encoding.rawValue)\n\(database)type=btree\nmapsize=\(mapSize)\n".utf8
-    buffer += "\(hasDuplicates ? "dupsort=1\n" : "")HEADER=END\n".utf8
+    for flag in kind.flags { buffer += "\(flag)=1\n".utf8 }
+    // No tree records this flag. py-lmdb sets it with integerdup, and programs need it to get many values at once.
+    if kind.hasIntegerValues { buffer += "dupfixed=1\n".utf8 }
+    buffer += "HEADER=END\n".utf8
   }
 
   /// Writes the line of a key or a value.
