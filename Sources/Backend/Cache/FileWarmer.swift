@@ -19,13 +19,19 @@ struct FileWarmer: ~Copyable {
   let descriptor: Int32
   let hugePages: Bool
   /// To a process that could not write the file, `mincore` reports every page as cached.
-  let seesCache: Bool
+  private let mayWriteFile: Bool
   /// Whether a read has created a huge page, so that reading a cached region again is worthwhile.
   private let hasMadeHugePage = Atomic(false)
 
-  init(descriptor: Int32, hugePages: Bool, seesCache: Bool) {
-    (self.descriptor, self.hugePages, self.seesCache) = (descriptor, hugePages, seesCache)
+  init(descriptor: Int32, hugePages: Bool, mayWriteFile: Bool) {
+    (self.descriptor, self.hugePages, self.mayWriteFile) = (descriptor, hugePages, mayWriteFile)
   }
+
+  /// Whether `cachedBytes` works on the calling thread.
+  var seesCache: Bool { mayWriteFile && nt_may_call(NT_CALL_MINCORE) != 0 }
+
+  /// Replaces `cachedBytes`, but starts reading the page if it is missing.
+  func probe(_ offset: Int) -> Bool { nt_reads_without_waiting(descriptor, offset) != 0 }
 
   /// Reads `count` bytes of the step's region. `unmap` removes the region's pages from the process's other mappings.
   func warm(_ step: WarmingPlan.Step, count: Int, unmap: () -> Void) {
@@ -33,6 +39,7 @@ struct FileWarmer: ~Copyable {
     guard count > 0, let mapping = map(offset) else { return }
     defer { mapping.unmap() }
     let start = mapping.address
+    // A probe would put a small folio in the way of the huge one.
     let cached = seesCache ? cachedBytes(start, count) : nil
     if cached == count, !(hugePages && step.isForGood) { return }
     // Without this advice, the kernel would read beyond the region, in ever larger folios.
@@ -59,7 +66,10 @@ struct FileWarmer: ~Copyable {
 
   /// Whether much of the region is known to be missing from the cache.
   func isEvicted(_ region: Int, count: Int) -> Bool {
-    guard seesCache, count > 0, let mapping = map(region * Self.regionBytes) else { return false }
+    let offset = region * Self.regionBytes
+    guard count > 0 else { return false }
+    guard seesCache else { return !probe(offset + count / 4) && !probe(offset + count / 4 * 3) }
+    guard let mapping = map(offset) else { return false }
     defer { mapping.unmap() }
     return cachedBytes(mapping.address, count) < count / 2
   }

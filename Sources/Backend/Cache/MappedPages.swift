@@ -1,5 +1,6 @@
 // Asks the kernel about the pages of a mapped file, without touching them.
 
+import CNeedletail
 import Glibc
 
 /// The kernel silently ends a request at the disk's read-ahead or transfer size, of which this is the least in use.
@@ -17,6 +18,7 @@ var requestBytesMax: Int { 128 << 10 }
 /// How many of these mapped bytes the page cache holds. Bytes beyond the first 2 MiB count as cached, and so do all if
 /// the kernel cannot report them.
 func cachedBytes(_ start: UnsafeRawPointer, _ count: Int) -> Int {
+  guard nt_may_call(NT_CALL_MINCORE) != 0 else { return count }
   let pageSize = Int(getpagesize())
   let first = Int(bitPattern: start) & -pageSize
   let pages = min((Int(bitPattern: start) - first + count + pageSize - 1) / pageSize, 512)

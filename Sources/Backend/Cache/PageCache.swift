@@ -40,11 +40,13 @@ final class PageCache: @unchecked Sendable {
     self.warmer = warmer
     self.isServer = isServer
     fileBytes = Atomic(Int(size))
-    guard size > Self.smallFileBytes else { return }
+    let isSmall = size <= Self.smallFileBytes
+    // Without this advice, a probe of a missing page would also read its neighbours.
+    if isServer || !isSmall, !self.warmer.seesCache { posix_fadvise(self.warmer.descriptor, 0, 0, POSIX_FADV_RANDOM) }
+    guard !isSmall else { return }
     let seemsCached = (0..<4).allSatisfy {
       let offset = self.size / 15 * 4 * $0
-      return self.warmer.seesCache
-        ? cachedBytes(mapping.address + offset, 1) == 1 : nt_reads_without_waiting(self.warmer.descriptor, offset) == 1
+      return self.warmer.seesCache ? cachedBytes(mapping.address + offset, 1) == 1 : self.warmer.probe(offset)
     }
     readsSinglePages = !seemsCached || !fits
     isUnwarmed.store(!seemsCached, ordering: .relaxed)
@@ -141,6 +143,18 @@ final class PageCache: @unchecked Sendable {
   /// Unlike a load, this is safe for free pages, which a shrink may cut off at any time.
   func awaitPages(_ base: UnsafeRawPointer, offset: Int, count: Int) {
     warmer.awaitPages(.init(mutating: base + offset), offset: offset, count: count)
+  }
+
+  /// Whether the page cache holds these mapped bytes. Those beyond the first 2 MiB count as cached.
+  func holds(_ base: UnsafeRawPointer, offset: Int, count: Int, latency_ns: Int) -> Bool {
+    if nt_may_call(NT_CALL_MINCORE) != 0 { return cachedBytes(base + offset, count) == count }
+    let end = offset + min(count, WarmingPlan.regionBytes)
+    for page in stride(from: offset, to: end, by: 4096) where !warmer.probe(page) {
+      // The probe has started the read, so the thread that waits for the page will observe no miss.
+      note(.init(region: page / WarmingPlan.regionBytes, reads: 1, pages: 1, latency_ns: latency_ns))
+      return false
+    }
+    return true
   }
 
   func markAsUsed(_ offset: Int) { if home.isHere { _ = nt_reads_without_waiting(warmer.descriptor, offset) } }

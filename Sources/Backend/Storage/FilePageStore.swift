@@ -156,6 +156,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     guard fstat(descriptor, &status) == 0 else { throw .io(operation: "fstat \(path)", errno: errno, offset: 0) }
     guard status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
     MemoryLimit.refresh()
+    // A program may have confined itself since its last open, or do so once its files are open.
+    nt_forget_filters()
+    defer { nt_forget_filters() }
     // Initialize `zeros` now, while forks are delayed (`Forks`).
     if !readOnly { _ = Self.zeros }
     size = UInt64(status.st_size)
@@ -182,7 +185,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     capacity = mapping.capacity < share ? mapping.capacity : max(mapping.capacity, wanted)
     let warmer = FileWarmer(
       descriptor: self.descriptor, hugePages: hugePages.areRequested,
-      seesCache: !readOnly || [0, status.st_uid].contains(geteuid()))
+      mayWriteFile: !readOnly || [0, status.st_uid].contains(geteuid()))
     if let owner {
       cache = owner.cache
     } else {

@@ -75,8 +75,12 @@ package final class ResidencyGuard {
   func admit(_ run: PageSpan, of source: PageSource, _ read: (PageSource) throws(DatabaseError) -> Void)
     throws(DatabaseError)
   {
-    let (start, bytes, isKnown) = (source.address(run.first), run.count << Int(source.shift), known?.page == run.first)
-    guard isKnown ? known?.isResident == true : cachedBytes(start, bytes) == bytes else {
+    let (offset, bytes) = (source.address(run.first) - source.base, run.count << Int(source.shift))
+    let isKnown = known?.page == run.first
+    let isResident =
+      isKnown
+      ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes, latency_ns: meter.latency_ns)
+    guard isResident else {
       (missing, known, hasMissed) = (run, (run.first, false), true)
       throw .notInMemory
     }

@@ -15,6 +15,8 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "sandbox.h"
+
 // Values of the Linux ABI, for headers that hide them without _GNU_SOURCE.
 #define NT_RWF_DSYNC 0x00000002
 #define NT_SEEK_DATA 3
@@ -23,7 +25,6 @@
 #define NT_IOC_GETFLAGS _IOR('f', 1, long)
 #define NT_IOC_SETFLAGS _IOW('f', 2, long)
 #define NT_NOCOW_FL 0x00800000
-#define NT_SYS_CACHESTAT 451
 #if defined(__aarch64__)
 #define NT_O_DIRECT 0200000
 #else
@@ -197,19 +198,22 @@ static inline uint32_t nt_file_system(int fd) {
   return fstatfs(fd, &status) == 0 ? (uint32_t)status.f_type : 0;
 }
 
-/// Whether the page cache holds any of these bytes in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5.
+/// Whether the page cache holds any of these bytes in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5,
+/// or if a seccomp filter forbids asking.
 static inline int nt_has_dirty(int fd, long offset, long count) {
+  if (!nt_may_call(NT_CALL_CACHESTAT)) return -1;
   uint64_t range[2] = {(uint64_t)offset, (uint64_t)count};
   struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
   return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
 }
 
-/// 1 if the page cache holds the byte at `offset`. Otherwise 0, and the kernel may start reading it.
+/// 0 if the page cache lacks the byte at `offset`, and the kernel may then start reading it. Otherwise 1, also if the
+/// kernel cannot tell.
 static inline int nt_reads_without_waiting(int fd, long offset) {
   enum { NO_WAIT = 8 };
   char byte;
   struct iovec vector = {.iov_base = &byte, .iov_len = 1};
-  return syscall(SYS_preadv2, fd, &vector, 1L, offset, 0L, (long)NO_WAIT) == 1;
+  return syscall(SYS_preadv2, fd, &vector, 1L, offset, 0L, (long)NO_WAIT) >= 0 || errno != EAGAIN;
 }
 
 /// Makes `fd` a copy of `source` that is closed on exec. 0 or -errno.

@@ -6,6 +6,7 @@
 #include "files.h"
 #include "forks.h"
 #include "faults.h"
+#include "sandbox.h"
 #include "sockets.h"
 #include "spares.h"
 #include "threads.h"
