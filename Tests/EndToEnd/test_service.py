@@ -96,7 +96,9 @@ def units(public: Path) -> Path:
 
 def test_unit_is_valid(units: Path) -> None:
     done = subprocess.run(["systemd-analyze", "verify", "--man=no", units / "needletail.service"], capture_output=True, text=True)
-    assert done.returncode == 0 and "needletail" not in done.stderr, done.stderr
+    # systemd's own groups can have calls that are newer than libseccomp.
+    complaints = re.sub(r".*Failed to parse system call, ignoring: (?!mincore|cachestat).*", "", done.stderr)
+    assert done.returncode == 0 and "needletail" not in complaints, done.stderr
 
 
 def test_boot_does_not_wait_and_restarts_have_no_limit(units: Path) -> None:

@@ -80,6 +80,7 @@ struct ServerProcess {
     if replica == nil { announceQuota() }
     announceRequestLimit()
     announceHugePages(node.database)
+    announceUnavailableCalls()
     let latch = node.latch
     let transports = try reactors.start(context, metrics: metrics) { latch.fail($0) }
     announce(node, transports, reactors)
@@ -171,6 +172,15 @@ struct ServerProcess {
     guard let choice = database.hugePages else { return }
     logger.info(
       "configured huge pages", metadata: ["requested": "\(choice.areRequested)", "reason": "\(choice.reason)"])
+  }
+
+  private func announceUnavailableCalls() {
+    let calls: [(name: String, bit: Int32)] = [("mincore", NT_CALL_MINCORE), ("cachestat", NT_CALL_CACHESTAT)]
+    let names = calls.filter { nt_may_call($0.bit) == 0 }.map { $0.name }.joined(separator: ",")
+    guard !names.isEmpty else { return }
+    logger.info(
+      "running without optional system calls, which the seccomp filter denies or the kernel lacks",
+      metadata: ["calls": "\(names)"])
   }
 
   private func announce(_ node: Node, _ transports: [String], _ reactors: ReactorThreads) {
