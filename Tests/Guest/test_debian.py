@@ -83,9 +83,29 @@ def memory_mib(guest, process, field):
     return mib
 
 
+def latest_log(guest):
+    """What the running service has logged since its start."""
+    return guest.run("journalctl --sync; journalctl -o cat _SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID needletail)")
+
+
 def test_the_service_is_enabled_and_keeps_its_data_over_a_restart(guest):
     guest.run(f"systemctl is-enabled needletail; systemctl start needletail; {CTL} put bird swift; systemctl restart needletail")
     assert guest.run(f"{CTL} get bird").split() == ["bird", "swift"]
+
+
+def test_the_service_takes_data_and_restarts_with_systemds_plain_group_as_its_filter(guest):
+    folder, data = "/run/systemd/system/needletail.service.d", "/var/lib/needletail/filtered"
+    # The empty assignment removes any filter of the unit.
+    settings = f"[Service] SystemCallFilter= SystemCallFilter=@system-service Restart=no Environment=ETCD_DATA_DIR={data}"
+    guest.run(f"mkdir -p {folder}; printf '%s\\n' {settings} >{folder}/filter.conf; systemctl daemon-reload")
+    try:
+        guest.run(f"systemctl start needletail; python3 /usr/local/client.py 2379 {SEED} fill; systemctl stop needletail")
+        guest.run("sync; echo 1 >/proc/sys/vm/drop_caches; systemctl start needletail")
+        guest.run(f"python3 /usr/local/client.py 2379 {SEED} update")
+        assert guest.run(f"{CTL} get 0 --prefix --keys-only | grep -c .") == "20000"
+        assert re.search("without optional system calls.*mincore,cachestat", latest_log(guest))
+    finally:
+        guest.run(f"systemctl stop needletail; rm -rf {folder} {data}; systemctl daemon-reload")
 
 
 def test_an_idle_service_shows_at_most_10_percent_iowait(guest):
