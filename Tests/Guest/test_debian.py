@@ -93,6 +93,12 @@ def test_the_service_is_enabled_and_keeps_its_data_over_a_restart(guest):
     assert guest.run(f"{CTL} get bird").split() == ["bird", "swift"]
 
 
+def test_the_units_filter_denies_no_call_that_the_kernel_has(guest):
+    assert "mincore" in guest.run("systemctl start needletail; systemctl show --value -p SystemCallFilter needletail").split()
+    lacking = re.findall(r"without optional system calls.* calls=(\S+)", latest_log(guest))
+    assert lacking == ([] if linux(guest) >= (6, 5) else ["cachestat"])
+
+
 def test_the_service_takes_data_and_restarts_with_systemds_plain_group_as_its_filter(guest):
     folder, data = "/run/systemd/system/needletail.service.d", "/var/lib/needletail/filtered"
     # The empty assignment removes any filter of the unit.
