@@ -85,6 +85,12 @@ def release_0_5_0() -> Path:
     return released_server("0.5.0")
 
 
+@pytest.fixture(scope="session")
+def release_0_6_0() -> Path:
+    """The last release without integer databases. Once it is not `PREVIOUS`, a test that uses this needs the marker `release`."""
+    return released_server("0.6.0")
+
+
 def versions_since(first: str) -> list[object]:
     """Parameters of a fixture. `make test-full` builds only the previous release, so the others get the marker `release`."""
     versions = itertools.dropwhile(lambda version: version != first, RELEASES)
