@@ -188,6 +188,12 @@ static PyObject *put_item(Cursor *cursor, PyObject *item, uint32_t flags, nt_byt
   return code == RAISED ? NULL : Py_NewRef(owner);
 }
 
+COLD static void *restate_item_error(Cursor *cursor, Py_ssize_t index) {
+  char call[64];
+  PyOS_snprintf(call, sizeof call, "mdb_cursor_put() element #%zd", index);
+  return restate_error(cursor->txn->env, call);
+}
+
 HOT PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   PARSE(argument, "putmulti", 1, {"items", "dupdata", "overwrite", "append"});
   uint32_t flags;
@@ -203,7 +209,7 @@ HOT PyObject *batch_putmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
     OWNED item = PyIter_Next(items);
     if (!item) break;
     Py_XDECREF(owner);
-    if (!(owner = put_item(cursor, item, flags, &key, &pair, &was_written))) return NULL;
+    if (!(owner = put_item(cursor, item, flags, &key, &pair, &was_written))) return restate_item_error(cursor, consumed);
     added += was_written;
   }
   if (PyErr_Occurred() || !cursor_enter(cursor) || (owner && !cursor_follow_put(cursor, key, flags, was_written)))

@@ -215,13 +215,27 @@ static void cursor_dealloc(Cursor *cursor) {
   free_object(cursor);
 }
 
+RESTATED_NOARGS(Cursor, first_dup_method, "mdb_cursor_get")
+RESTATED_NOARGS(Cursor, last_dup_method, "mdb_cursor_get")
+RESTATED_NOARGS(Cursor, count_method, "mdb_cursor_count")
+RESTATED(Cursor, set_key_dup_method, "mdb_cursor_get")
+RESTATED(Cursor, set_range_dup_method, "mdb_cursor_get")
+RESTATED(Cursor, set_key_method, "mdb_cursor_get")
+RESTATED(Cursor, set_range_method, "mdb_cursor_get")
+RESTATED(Cursor, get_method, "mdb_cursor_get")
+RESTATED(Cursor, batch_getmulti, "mdb_cursor_get")
+RESTATED(Cursor, put_method, "mdb_put")
+RESTATED(Cursor, replace_method, "mdb_put")
+RESTATED(Cursor, pop_method, "mdb_cursor_del")
+RESTATED(Cursor, delete_method, "mdb_cursor_del")
+
 static PyMethodDef methods[] = {
     NOARGS("first", first_method, "first($self, /)\n--\n\nMove to the first entry. Return whether there is one."),
     NOARGS("last", last_method, "last($self, /)\n--\n\nMove to the last entry. Return whether there is one."),
     NOARGS("next", next_method, "next($self, /)\n--\n\nMove to the next entry. Return whether there is one."),
     NOARGS("prev", prev_method, "prev($self, /)\n--\n\nMove to the previous entry. Return whether there is one."),
-    NOARGS("first_dup", first_dup_method, "first_dup($self, /)\n--\n\nMove to the first value of the key."),
-    NOARGS("last_dup", last_dup_method, "last_dup($self, /)\n--\n\nMove to the last value of the key."),
+    NOARGS("first_dup", first_dup_method_restated, "first_dup($self, /)\n--\n\nMove to the first value of the key."),
+    NOARGS("last_dup", last_dup_method_restated, "last_dup($self, /)\n--\n\nMove to the last value of the key."),
     NOARGS("next_dup", next_dup_method,
            "next_dup($self, /)\n--\n\nMove to the next value of the key. Return whether there is one."),
     NOARGS("prev_dup", prev_dup_method,
@@ -230,34 +244,36 @@ static PyMethodDef methods[] = {
            "next_nodup($self, /)\n--\n\nMove to the first value of the next key. Return whether there is one."),
     NOARGS("prev_nodup", prev_nodup_method,
            "prev_nodup($self, /)\n--\n\nMove to the last value of the previous key. Return whether there is one."),
-    NOARGS("count", count_method, "count($self, /)\n--\n\nReturn the number of values of the key."),
-    FASTCALL("set_key_dup", set_key_dup_method,
+    NOARGS("count", count_method_restated, "count($self, /)\n--\n\nReturn the number of values of the key."),
+    FASTCALL("set_key_dup", set_key_dup_method_restated,
              "set_key_dup($self, /, key, value)\n--\n\nMove to this value of key. Return whether it exists."),
-    FASTCALL("set_range_dup", set_range_dup_method,
+    FASTCALL("set_range_dup", set_range_dup_method_restated,
              "set_range_dup($self, /, key, value)\n--\n\n"
              "Move to the first value of key that is not less than value. Return whether there is one."),
-    FASTCALL("set_key", set_key_method, "set_key($self, /, key)\n--\n\nMove to key. Return whether it exists."),
-    FASTCALL("set_range", set_range_method,
+    FASTCALL("set_key", set_key_method_restated,
+             "set_key($self, /, key)\n--\n\nMove to key. Return whether it exists."),
+    FASTCALL("set_range", set_range_method_restated,
              "set_range($self, /, key)\n--\n\nMove to the first entry not less than key. Return whether there is one."),
     NOARGS("key", key_method, "key($self, /)\n--\n\nReturn the key, which is empty if the cursor is unpositioned."),
     NOARGS("value", value_method, "value($self, /)\n--\n\nReturn the value."),
     NOARGS("item", item_method, "item($self, /)\n--\n\nReturn the key and the value."),
-    FASTCALL("get", get_method, "get($self, /, key, default=None)\n--\n\nMove to key. Return its value, or default."),
-    FASTCALL("getmulti", batch_getmulti,
+    FASTCALL("get", get_method_restated,
+             "get($self, /, key, default=None)\n--\n\nMove to key. Return its value, or default."),
+    FASTCALL("getmulti", batch_getmulti_restated,
              "getmulti($self, /, keys, dupdata=False, dupfixed_bytes=None, keyfixed=False, values=True)\n--\n\n"
              "Return the (key, value) pairs of the keys that exist, or with values=False only those keys. With "
              "dupdata=True, return a pair for each duplicate."),
-    FASTCALL("put", put_method,
+    FASTCALL("put", put_method_restated,
              "put($self, /, key, value, dupdata=True, overwrite=True, append=False)\n--\n\n"
              "Like Transaction.put(), and move to key."),
     FASTCALL("putmulti", batch_putmulti,
              "putmulti($self, /, items, dupdata=True, overwrite=True, append=False)\n--\n\n"
              "Put (key, value) pairs. Return how many were consumed and how many were written."),
-    FASTCALL("replace", replace_method,
+    FASTCALL("replace", replace_method_restated,
              "replace($self, /, key, value)\n--\n\nLike Transaction.replace(), and move to key."),
-    FASTCALL("pop", pop_method,
+    FASTCALL("pop", pop_method_restated,
              "pop($self, /, key)\n--\n\nLike Transaction.pop(), and move between the neighbours of key."),
-    FASTCALL("delete", delete_method,
+    FASTCALL("delete", delete_method_restated,
              "delete($self, /, dupdata=False)\n--\n\n"
              "Delete the entry, or with dupdata=True all values of its key, and move to the next. Return False if the "
              "cursor is unpositioned."),

@@ -218,6 +218,19 @@ COLD void *raise_error(const char *class_name, const char *format, ...);
 COLD void *raise_code(int code);
 void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 void *raise_write_excluded(Environment *env);
+/* Passes the raised exception to Environment._restate. call is what py-lmdb names in its place. */
+COLD void *restate_error(Environment *env, const char *call);
+/* Each defines method_restated, for a method of Transaction or Cursor. */
+#define RESTATED(Type, method, call)                                                                                   \
+  static PyObject *method##_restated(Type *self, FASTCALL_PARAMETERS) {                                                \
+    return method(self, args, nargs, kwnames) ?: restate_error(environment_of_##Type(self), call);                     \
+  }
+#define RESTATED_NOARGS(Type, method, call)                                                                            \
+  static PyObject *method##_restated(Type *self, NO_PARAMETERS) {                                                      \
+    return method(self, NULL) ?: restate_error(environment_of_##Type(self), call);                                     \
+  }
+static inline Environment *environment_of_Transaction(Transaction *txn) { return txn->env; }
+static inline Environment *environment_of_Cursor(Cursor *cursor) { return cursor->txn->env; }
 /* Whether code is NT_OK. Raises otherwise, unless it is RAISED. */
 bool succeeded(int code);
 /* The same for an edit. The library's message for a read transaction would name a flag of the C API. */

@@ -93,10 +93,10 @@ static PyObject *environment_sync(Environment *env, FASTCALL_PARAMETERS) {
   uint64_t goal = 0;
   while (environment_enter(env)) {
     int code = env->readonly ? NT_OK : sync_step(env, &goal);
-    if (code != WAIT_PENDING) return succeeded(code) ? Py_NewRef(Py_None) : NULL;
-    if (PyErr_CheckSignals() < 0) break;
+    if (code == NT_OK) Py_RETURN_NONE;
+    if (code == WAIT_PENDING ? PyErr_CheckSignals() < 0 : !succeeded(code)) break;
   }
-  return NULL;
+  return restate_error(env, "mdb_env_sync");
 }
 
 static PyObject *environment_begin(Environment *env, FASTCALL_PARAMETERS) {

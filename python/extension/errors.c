@@ -60,7 +60,9 @@ static const char *error_class(int code) {
 
 void *raise_code(int code) {
   int cause = errno;
-  if (code == NT_IO) return raise_system_error(cause, PyUnicode_FromFormat("%s", nt_last_error()));
+  /* The library has one code for a full disk, a quota and a limit on the file's size. */
+  if (code == NT_IO || (code == NT_NO_SPACE && (cause == EDQUOT || cause == EFBIG)))
+    return raise_system_error(cause, PyUnicode_FromFormat("%s", nt_last_error()));
   return raise_error(error_class(code), "%s", nt_last_error());
 }
 
@@ -102,6 +104,18 @@ void *raise_open_error(Environment *env, const Attachment *attempt, int code) {
   if (code == NT_NOT_FOUND || (code == NT_IO && strstr(nt_last_error(), " failed: ")))
     return raise_system_error(cause, PyUnicode_FromFormat("cannot open %s: %s", file, strerror(cause)));
   return raise_code(code);
+}
+
+void *restate_error(Environment *env, const char *call) {
+  PyObject *type, *error, *traceback;
+  PyErr_Fetch(&type, &error, &traceback);
+  /* An exception with a traceback is the program's own, such as that of an iterable. */
+  if (type && !traceback) {
+    PyErr_NormalizeException(&type, &error, &traceback);
+    Py_XDECREF(PyObject_CallMethod((PyObject *)env, "_restate", "Os", error, call));
+  }
+  PyErr_Restore(type, error, traceback);
+  return NULL;
 }
 
 bool succeeded(int code) { return code == NT_OK || (code != RAISED && raise_code(code)); }

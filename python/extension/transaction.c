@@ -147,7 +147,10 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
     return NULL;
   OWNED object = PyType_GenericAlloc(env->types->transaction, 0);
   Transaction *txn = (Transaction *)object;
-  if (!txn || !begin(env, txn, writes)) return NULL;
+  if (!txn) return NULL;
+  if (!begin(env, txn, writes))
+    return restate_error(env, writes && env->readonly ? "Cannot start write transaction with read-only environment."
+                                                      : "mdb_txn_begin");
   txn->env = (Environment *)Py_NewRef((PyObject *)env);
   txn->db = (Database *)Py_XNewRef((PyObject *)database);
   txn->generation = process_generation;
@@ -243,39 +246,50 @@ static void transaction_dealloc(Transaction *txn) {
   free_object(txn);
 }
 
+RESTATED(Transaction, record_get, "mdb_get")
+RESTATED(Transaction, record_put, "mdb_put")
+RESTATED(Transaction, record_replace, "mdb_put")
+RESTATED(Transaction, record_pop, "mdb_cursor_del")
+RESTATED(Transaction, record_delete, "mdb_del")
+RESTATED(Transaction, tree_drop, "mdb_drop")
+RESTATED(Transaction, tree_stat, "mdb_stat")
+RESTATED(Transaction, cursor_method, "mdb_cursor_open")
+RESTATED_NOARGS(Transaction, commit_method, "mdb_txn_commit")
+RESTATED(Transaction, exit_method, "mdb_txn_commit")
+
 static PyMethodDef methods[] = {
-    FASTCALL("get", record_get,
+    FASTCALL("get", record_get_restated,
              "get($self, /, key, default=None, db=None)\n--\n\nReturn the value of key, or default. With dupsort, "
              "return its first value."),
     FASTCALL("contains", record_contains,
              "contains($self, /, key, db=None)\n--\n\nReturn whether key exists, without reading its value."),
     FASTCALL("get_many", batch_get_many,
              "get_many($self, /, keys, db=None)\n--\n\nReturn the keys' values, with None for a missing key."),
-    FASTCALL("put", record_put,
+    FASTCALL("put", record_put_restated,
              "put($self, /, key, value, dupdata=True, overwrite=True, append=False, db=None)\n--\n\n"
              "Set key to value, or with dupsort add the value. Return False if dupdata=False, overwrite=False or "
              "append=True prevents that."),
-    FASTCALL("replace", record_replace,
+    FASTCALL("replace", record_replace_restated,
              "replace($self, /, key, value, db=None)\n--\n\nSet key to value. Return the previous value, or None."),
-    FASTCALL("pop", record_pop, "pop($self, /, key, db=None)\n--\n\nDelete key. Return its value, or None."),
-    FASTCALL("delete", record_delete,
+    FASTCALL("pop", record_pop_restated, "pop($self, /, key, db=None)\n--\n\nDelete key. Return its value, or None."),
+    FASTCALL("delete", record_delete_restated,
              "delete($self, /, key, value=b'', db=None)\n--\n\n"
              "Delete key, or with dupsort and a value only that value. Return whether it existed."),
-    FASTCALL("drop", tree_drop,
+    FASTCALL("drop", tree_drop_restated,
              "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
-    FASTCALL("stat", tree_stat,
+    FASTCALL("stat", tree_stat_restated,
              "stat($self, /, db=None, pages=False)\n--\n\nReturn statistics of a database. The depth and the page "
              "counts are 0 unless pages is true, because measuring them reads the whole tree."),
-    FASTCALL("cursor", cursor_method, "cursor($self, /, db=None)\n--\n\nReturn an unpositioned cursor."),
+    FASTCALL("cursor", cursor_method_restated, "cursor($self, /, db=None)\n--\n\nReturn an unpositioned cursor."),
     NOARGS("id", id_method, "id($self, /)\n--\n\nReturn the number of the commit that this transaction sees or makes."),
-    NOARGS("commit", commit_method, "commit($self, /)\n--\n\nCommit the transaction."),
+    NOARGS("commit", commit_method_restated, "commit($self, /)\n--\n\nCommit the transaction."),
     NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
     {"_tree_kinds", (PyCFunction)tree_kinds, METH_O, NULL},
     {"_create_tree", (PyCFunction)tree_create, METH_O, NULL},
     NOARGS("_check_entries", check_entries, NULL),
     NOARGS("_tree_names", tree_names, NULL),
     NOARGS("__enter__", return_self, NULL),
-    FASTCALL("__exit__", exit_method, NULL),
+    FASTCALL("__exit__", exit_method_restated, NULL),
     {"__class_getitem__", Py_GenericAlias, METH_O | METH_CLASS, NULL},
     {0},
 };

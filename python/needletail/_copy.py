@@ -52,7 +52,7 @@ def translating_errors(target: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise system_error(error.errno or 0, f"cannot copy to {target}: {error.strerror}") from error
+        raise system_error(error.errno, f"cannot copy to {target}: {error.strerror}") from error
 
 
 def copy_to_path(snapshot: Transaction[Any], path: str, name: str | None, mode: int) -> None:

@@ -1,6 +1,7 @@
 """Environment: paths, options and pickling. Its base class owns the open file."""
 
 import contextlib
+import errno
 import operator
 import os
 import sys
@@ -11,7 +12,7 @@ from typing import Any, Self
 from ._engine import BaseEnvironment, Transaction, _Database
 from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError, _MainFlagsError
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
-from ._system_errors import directory_error
+from ._system_errors import directory_error, with_code
 from ._workers import close_when_worker_ends
 
 SHARED_SUFFIX = "-shm"
@@ -48,12 +49,17 @@ def reject_lmdb(path: str, new_name: str) -> None:
                            "`needletail db import`. Then open NEW, or move it to this path") from None
 
 
+def check_not_empty(path: str) -> None:
+    if not path:
+        raise with_code(InvalidParameterError("the path must not be empty"), errno.ENOENT)
+
+
 def check_path(path: str, subdir: bool) -> None:
     """Explain the common mistakes. The library reports all other failures."""
     if subdir and os.path.isfile(path):
-        raise InvalidParameterError(f"{path} is a file, not a directory; open it with subdir=False")
+        raise with_code(InvalidParameterError(f"{path} is a file, not a directory; open it with subdir=False"), errno.ENOTDIR)
     if not subdir and os.path.isdir(path):
-        raise InvalidParameterError(f"{path} is a directory, not a file; open it with subdir=True")
+        raise with_code(InvalidParameterError(f"{path} is a directory, not a file; open it with subdir=True"), errno.EISDIR)
 
 
 def create_directory(path: str, mode: int) -> None:
@@ -143,17 +149,17 @@ class Environment(BaseEnvironment):
         flags = {"subdir": subdir, "readonly": readonly, "metasync": metasync, "sync": sync, "map_async": map_async,
                  "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock}
         path = os.fsdecode(path)
-        if not path:
-            raise InvalidParameterError("the path must not be empty")
-        try:
-            check_path(path, subdir)
-            if subdir and create and not readonly:
-                create_directory(path, mode)
-            self._open_data_file(path, {name: bool(value) for name, value in flags.items()}, mode, txn_memory or 0)
-        except Error:
-            # The library leaves a foreign file unchanged. Reading the header first would delay a cold open.
-            reject_lmdb(path, self._new_name)
-            raise
+        with self._restating(path):
+            check_not_empty(path)
+            try:
+                check_path(path, subdir)
+                if subdir and create and not readonly:
+                    create_directory(path, mode)
+                self._open_data_file(path, {name: bool(value) for name, value in flags.items()}, mode, txn_memory or 0)
+            except Error:
+                # The library leaves a foreign file unchanged. Reading the header first would delay a cold open.
+                reject_lmdb(path, self._new_name)
+                raise
         if not readonly:
             close_when_worker_ends(self)
         if subdir and self._new_name == LMDB_FILE != os.path.basename(self._data_file):
@@ -194,6 +200,17 @@ class Environment(BaseEnvironment):
     def __exit__(self, *exception: object) -> None:
         self.close()
 
+    def _restate(self, error: BaseException, what: str) -> None:
+        """Let a subclass edit an exception that is being raised. The extension calls this too."""
+
+    @contextlib.contextmanager
+    def _restating(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except Error as error:
+            self._restate(error, what)
+            raise
+
     def _check_open(self) -> None:
         if self._closed:
             raise Error("the environment is closed")
@@ -221,11 +238,19 @@ class Environment(BaseEnvironment):
         if isinstance(key, str):
             raise TypeError("a database name must be bytes-like, not str; use str.encode()")
         name = bytes(memoryview(key))
-        if not name or b"\0" in name:
-            raise BadValsizeError("a database name must not be empty or contain a zero byte")
         if name == MAIN_TREE:
             warnings.warn("the name 'default' means the main database, unlike in LMDB; use open_db() or another name",
                           stacklevel=2)
+        # Programs call this in every transaction, and _restating() would take as long as all the rest.
+        try:
+            return self._open_named(name, txn, dupsort, dupfixed, create)
+        except Error as error:
+            self._restate(error, "mdb_dbi_open")
+            raise
+
+    def _open_named(self, name: bytes, txn: Transaction[Any] | None, dupsort: bool, dupfixed: bool, create: bool) -> _Database:
+        if not name or b"\0" in name:
+            raise BadValsizeError("a database name must not be empty or contain a zero byte")
         if txn is not None:
             self._check_owner(txn)
             db = open_named(txn, name, dupsort, dupfixed, create)
@@ -261,9 +286,8 @@ class Environment(BaseEnvironment):
         from ._copy import copy_to_path
 
         check_copy_arguments(compact, txn)
-        if not (path := os.fsdecode(path)):
-            raise InvalidParameterError("the path must not be empty")
-        with self._snapshot(txn) as snapshot:
+        with self._restating("mdb_env_copy3"), self._snapshot(txn) as snapshot:
+            check_not_empty(path := os.fsdecode(path))
             copy_to_path(snapshot, path, self._new_name if self._flags["subdir"] else None, copy_mode(self._data_file))
 
     def copyfd(self, fd: int, compact: bool = False, txn: Transaction[Any] | None = None) -> None:
@@ -271,7 +295,7 @@ class Environment(BaseEnvironment):
         from ._copy import copy_to_descriptor
 
         check_copy_arguments(compact, txn)
-        with self._snapshot(txn) as snapshot:
+        with self._restating("mdb_env_copyfd3"), self._snapshot(txn) as snapshot:
             copy_to_descriptor(snapshot, operator.index(fd))
 
     def stat(self, *, pages: bool = False) -> dict[str, int]:

@@ -1,60 +1,119 @@
-"""The exceptions, with py-lmdb's names."""
+"""The exceptions, with py-lmdb's names and attributes."""
+
+import errno
+import functools
+import os
+
+# py-lmdb's reasons for the codes that are not an errno.
+REASONS = {
+    0: "Successful return: 0",
+    -30780: "MDB_BAD_DBI: The specified DBI handle was closed/changed unexpectedly",
+    -30781: "MDB_BAD_VALSIZE: Unsupported size of key/DB name/data, or wrong DUPFIXED size",
+    -30784: "MDB_INCOMPATIBLE: Operation and DB incompatible, or DB flags changed",
+    -30790: "MDB_READERS_FULL: Environment maxreaders limit reached",
+    -30793: "MDB_INVALID: File is not an LMDB file",
+    -30794: "MDB_VERSION_MISMATCH: Database environment version mismatch",
+    -30796: "MDB_CORRUPTED: Located page was wrong type",
+    -30798: "MDB_NOTFOUND: No matching key/data pair found",
+}
 
 
 class Error(Exception):
-    """The base class of all exceptions. Using a closed object raises it directly."""
+    """The base class of all exceptions. Using a closed object raises it directly.
+
+    code is the errno of a failed system call, or else LMDB's code for the class.
+    """
+
+    code = 0
+
+    # Unlike a property, these let a program's subclass assign attributes of the same names.
+    @functools.cached_property
+    def what(self) -> str:
+        """The message. Under `run`, the path or the function of LMDB that py-lmdb would name."""
+        return str(self)
+
+    @functools.cached_property
+    def reason(self) -> str:
+        """py-lmdb's description of code."""
+        return REASONS.get(self.code) or os.strerror(self.code)
 
 
 class BadValsizeError(Error):
     """A key, value or database name has an invalid size."""
 
+    code = -30781
+
 
 class CorruptedError(Error):
     """A page of the file is corrupt."""
+
+    code = -30796
 
 
 class DiskError(Error):
     """A system call failed, or the disk is full."""
 
+    code = errno.ENOSPC
+
 
 class IncompatibleError(Error):
-    """The call needs a feature of LMDB that Needletail lacks, or does not suit the database's dupsort flag."""
+    """The call needs a feature of LMDB that Needletail lacks, or does not suit the database's flags."""
+
+    code = -30784
 
 
 class InvalidError(Error):
     """The file is not an intact Needletail database."""
 
+    code = -30793
+
 
 class InvalidParameterError(Error):
     """An argument is invalid, or a database does not exist in the transaction."""
+
+    code = errno.EINVAL
 
 
 class LockError(Error):
     """Another environment is the writer or excludes this one, or the thread already has a write transaction."""
 
+    code = errno.EAGAIN
+
 
 class MemoryError(Error):
     """A system call lacked memory or address space."""
+
+    code = errno.ENOMEM
 
 
 class NotFoundError(Error):
     """A file or a named database does not exist."""
 
+    code = -30798
+
 
 class ReadersFullError(Error):
     """Too many read transactions or reader processes use the file."""
+
+    code = -30790
 
 
 class ReadonlyError(Error):
     """The environment or transaction is read-only, or permission to a file was denied."""
 
+    code = errno.EACCES
+
 
 class VersionMismatchError(Error):
     """The file needs a later release."""
 
+    code = -30794
+
 
 class BadDbiError(Error):
     """A named database does not exist in the transaction, because it was dropped or its creation was aborted."""
+
+    code = -30780
 
 
 class UnavailableError(Error):

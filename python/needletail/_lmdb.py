@@ -12,6 +12,7 @@ from ._errors import (
     ReadersFullError, ReadonlyError, TlsFullError, TxnFullError, VersionMismatchError,
 )
 from ._files import LMDB_FILE
+from ._lmdb_errors import restate
 
 # The release of py-lmdb whose tests the module passes, and the LMDB releases in it, by their major version.
 __version__ = "3.0.0"
@@ -39,6 +40,10 @@ class Environment(_environment.Environment):
 
     def __init__(self, *arguments: Any, lib_version: int | None = None, **options: Any) -> None:
         super().__init__(*arguments, **options)
+
+    def _restate(self, error: BaseException, what: str) -> None:
+        if isinstance(error, Error):
+            restate(error, what)
 
     def lib_version(self) -> tuple[int, ...]:
         self._check_open()

@@ -33,10 +33,15 @@ DIRECTORY_CLASSES: dict[type[builtins.OSError], type[_errors.Error]] = {
 }
 
 
-def system_error(code: int, message: str) -> _errors.Error:
-    return CLASSES.get(code, _errors.DiskError)(message)
+def with_code(error: _errors.Error, code: int | None) -> _errors.Error:
+    error.code = code or errno.EIO
+    return error
+
+
+def system_error(code: int | None, message: str) -> _errors.Error:
+    return with_code(CLASSES.get(code or errno.EIO, _errors.DiskError)(message), code)
 
 
 def directory_error(error: builtins.OSError) -> _errors.Error:
     message = f"cannot create the directory: {error.strerror}"
-    return DIRECTORY_CLASSES.get(type(error), OSError)(error.errno, message, error.filename)
+    return with_code(DIRECTORY_CLASSES.get(type(error), OSError)(error.errno, message, error.filename), error.errno)
