@@ -105,6 +105,8 @@ def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
         check_name(name, title, main_entries)
         with Progress(title, source.txn.stat(db)["entries"]) as progress:
             total += append_all(txn, None if tree == MAIN_TREE else tree, entries, progress.show)
+    # The entries of `default` are appended to the main database, so the names must come after them.
+    for name in source.named:
         if for_run and name != MAIN_TREE:
             list_database(txn, name)
     return total

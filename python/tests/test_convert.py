@@ -9,6 +9,7 @@ import sys
 import lmdb
 import needletail
 import pytest
+from needletail._environment import DATABASE_RECORD
 from test_copy import contents
 
 
@@ -78,6 +79,14 @@ def test_duplicates_are_converted(tmp_path, version, flags):
     assert "4000 entries converted" in convert(tmp_path / "old", tmp_path / "new").stdout
     with needletail.open(tmp_path / "new") as env, env.begin(db=env.open_db(b"tags")) as txn:
         assert (list(txn.cursor()), [txn.get(key) for key in keys]) == (pairs, [b"\0\0"] * 4)
+
+
+def test_default_is_converted_between_other_names(tmp_path):
+    own = {b"apple": b"red", b"cache": b"a row with the name of a database", b"plum": b"blue"}
+    others = {name: {b"k": name} for name in (b"a", b"cache", b"meta", b"z")}
+    done = convert(create(tmp_path / "old", others | {b"default": own}), tmp_path / "new", "--for-run")
+    assert done.returncode == 0, done.stderr
+    assert contents(tmp_path / "new") == others | {None: dict.fromkeys(others, DATABASE_RECORD) | own}
 
 
 def test_no_database_in_the_new_directory_is_hidden(tmp_path):
