@@ -10,6 +10,7 @@ typedef struct {
   Py_ssize_t count;
   PyObject **owners, **results; /* results are raw */
   nt_bytes *keys, *values;
+  unsigned char *integers; /* NULL, or the stored forms to which keys point */
 } Batch;
 
 static void batch_free(Batch *batch) {
@@ -19,6 +20,7 @@ static void batch_free(Batch *batch) {
   }
   PyMem_Free(batch->owners);
   PyMem_Free(batch->keys);
+  PyMem_Free(batch->integers);
 }
 #define BATCH __attribute__((cleanup(batch_free))) Batch
 
@@ -43,7 +45,16 @@ static void prefetch(nt_bytes value) {
     __builtin_prefetch((const char *)value.data + at);
 }
 
-static bool batch_search(Batch *batch, Transaction *txn, nt_tree *tree) {
+static bool batch_encode_keys(Batch *batch, Transaction *txn, Database *db) {
+  if (!(batch->integers = PyMem_Calloc((size_t)batch->count, INTEGER_MAX))) return PyErr_NoMemory();
+  for (Py_ssize_t at = 0; at < batch->count; at++) {
+    if (!integers_encode_key(txn, db, &batch->keys[at], batch->integers + at * INTEGER_MAX, false)) return false;
+  }
+  return true;
+}
+
+static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
+  if (has_flag(db, INTEGER_KEYS) && !batch_encode_keys(batch, txn, db)) return false;
   bool waits_for_disk = txn->env->exceeds_memory;
   PyThreadState *thread = transaction_suspend(txn, waits_for_disk || batch->count >= MIN_KEYS_WITHOUT_GIL);
   int code = nt_get_many(txn->handle, tree, (size_t)batch->count, batch->keys, batch->values);
@@ -63,9 +74,9 @@ static bool batch_make_results(Batch *batch, Transaction *txn) {
   return true;
 }
 
-static bool batch_find_duplicates(Batch *batch, Transaction *txn, nt_tree *tree) {
+static bool batch_find_duplicates(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
   for (Py_ssize_t at = 0; at < batch->count; at++) {
-    if (!(batch->results[at] = duplicates_get(txn, tree, batch->keys[at]))) return false;
+    if (!(batch->results[at] = record_find(txn, db, tree, batch->keys[at]))) return false;
   }
   return true;
 }
@@ -84,8 +95,8 @@ PyObject *batch_get_many(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!batch_parse(&batch, argument[0]) || !parse_database(argument[1], txn->env, &db) ||
       !database_enter(db, txn, &tree))
     return NULL;
-  if (has_duplicates(db) ? !batch_find_duplicates(&batch, txn, tree)
-                         : !batch_search(&batch, txn, tree) || !batch_make_results(&batch, txn))
+  if (has_duplicates(db) ? !batch_find_duplicates(&batch, txn, db, tree)
+                         : !batch_search(&batch, txn, db, tree) || !batch_make_results(&batch, txn))
     return NULL;
   OWNED list = PyList_New(batch.count);
   for (Py_ssize_t at = 0; list && at < batch.count; at++) {
@@ -169,8 +180,9 @@ PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   BATCH batch = {0};
   nt_tree *tree;
   if (!batch_parse(&batch, argument[0]) || !cursor_enter_tree(cursor, &tree) ||
-      !batch_search(&batch, cursor->txn, tree) || (with_values && !batch_make_results(&batch, cursor->txn)) ||
-      (batch.count > 0 && !cursor_seek(cursor, batch.keys[batch.count - 1], true)))
+      !batch_search(&batch, cursor->txn, cursor->db, tree) ||
+      (with_values && !batch_make_results(&batch, cursor->txn)) ||
+      (batch.count > 0 && !cursor_seek(cursor, object_bytes(batch.owners[batch.count - 1]), true)))
     return NULL;
   return list_found(&batch, cursor->txn, with_values);
 }

@@ -11,6 +11,7 @@ PyObject *cursor_open(Transaction *txn, PyObject *db) {
     return NULL;
   cursor->txn = (Transaction *)Py_NewRef((PyObject *)txn);
   cursor->db = (Database *)Py_XNewRef((PyObject *)database);
+  cursor->flags = database ? database->flags : 0;
   cursor->pairs = has_duplicates(database) ? tree : NULL;
   cursor->generation = process_generation;
   link_insert(&txn->cursors, &cursor->link);
@@ -69,6 +70,9 @@ bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry) {
 }
 
 bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact) {
+  unsigned char integer[INTEGER_MAX];
+  if (cursor->flags & INTEGER_KEYS && key.size > 0 && !integers_encode_key(cursor->txn, cursor->db, &key, integer, false))
+    return false;
   if (cursor->pairs) return duplicates_seek(cursor, key, NO_BYTES, exact ? MATCH_KEY : MATCH_NOTHING);
   Entry entry = {.key = key};
   if (!cursor_move_handle(cursor, NT_SEEK, PART_KEY, &entry)) return false;
@@ -89,12 +93,16 @@ bool cursor_follow_put(Cursor *cursor, nt_bytes key, uint32_t flags, bool was_wr
 }
 
 static PyObject *raw_key_of(Cursor *cursor, const Entry *entry) {
-  return cursor->pairs && cursor->positioned ? duplicates_key(cursor) : raw_copy(entry->key);
+  if (!cursor->flags || !cursor->positioned) return raw_copy(entry->key);
+  PyObject *stored = cursor->pairs ? duplicates_key(cursor) : raw_copy(entry->key);
+  return cursor->flags & INTEGER_KEYS ? integers_decode(stored) : stored;
 }
 
 /* A duplicate is part of a stored key, which is valid only until the cursor moves. */
 static PyObject *raw_value_of(Cursor *cursor, const Entry *entry) {
-  return cursor->pairs ? raw_copy(entry->value) : raw_value(cursor->txn, entry->value);
+  if (!cursor->pairs) return raw_value(cursor->txn, entry->value);
+  PyObject *stored = raw_copy(entry->value);
+  return cursor->flags & INTEGER_VALUES ? integers_decode(stored) : stored;
 }
 
 PyObject *cursor_result(Cursor *cursor, Part parts, const Entry *entry) {

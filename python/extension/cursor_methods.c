@@ -72,8 +72,12 @@ static PyObject *seek_value(Cursor *cursor, PyObject *const *argument, Match mat
   nt_bytes key;
   VALUE_BUFFER value = {0};
   OWNED owner = parse_key(argument[0], &key);
-  if (!owner || !parse_value(argument[1], &value) || !cursor_enter(cursor) ||
-      !duplicates_seek(cursor, key, buffer_bytes(&value), match))
+  if (!owner || !parse_value(argument[1], &value) || !cursor_enter(cursor)) return NULL;
+  unsigned char integers[2][INTEGER_MAX];
+  nt_bytes target = buffer_bytes(&value);
+  if (!integers_encode_key(cursor->txn, cursor->db, &key, integers[0], false) ||
+      !integers_encode_value(cursor->txn, cursor->db, key, &target, integers[1]) ||
+      !duplicates_seek(cursor, key, target, match))
     return NULL;
   return PyBool_FromLong(cursor->positioned);
 }
@@ -118,9 +122,13 @@ static PyObject *replace_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   OWNED owner = parse_key(argument[0], &key);
   if (!owner || !parse_value(argument[1], &value) || !cursor_enter_tree(cursor, &tree)) return NULL;
   PAIR pair = {0};
-  if (cursor->pairs && !pair_join(&pair, key, NO_BYTES)) return NULL;
+  unsigned char integer[INTEGER_MAX];
+  nt_bytes stored = key;
+  if (!integers_encode_key(cursor->txn, cursor->db, &stored, integer, false) ||
+      (cursor->pairs && !pair_join(&pair, stored, NO_BYTES)))
+    return NULL;
   OWNED previous = record_exchange(cursor->txn, cursor->db, tree, key, &value);
-  if (!previous || !cursor_follow_put(cursor, cursor->pairs ? pair_key(&pair) : key, 0, true)) return NULL;
+  if (!previous || !cursor_follow_put(cursor, cursor->pairs ? pair_key(&pair) : stored, 0, true)) return NULL;
   return present(cursor->txn, Py_NewRef(previous));
 }
 

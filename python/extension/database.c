@@ -36,17 +36,18 @@ bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
 
 static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   PyObject *env, *name;
-  int dupsort = false, dupfixed = false;
-  static char *names[] = {"env", "name", "dupsort", "dupfixed", NULL};
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O|pp", names, types_of(type)->environment, &env, &name, &dupsort,
-                                   &dupfixed) ||
+  int dupsort = false, dupfixed = false, integerkey = false, integerdup = false;
+  static char *names[] = {"env", "name", "dupsort", "dupfixed", "integerkey", "integerdup", NULL};
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O|pppp", names, types_of(type)->environment, &env, &name, &dupsort,
+                                   &dupfixed, &integerkey, &integerdup) ||
       (name != Py_None && PyBytes_Size(name) < 0))
     return NULL;
   Database *db = (Database *)PyType_GenericAlloc(type, 0);
   if (!db) return NULL;
   db->env = (Environment *)Py_NewRef(env);
   db->name = name == Py_None ? NULL : Py_NewRef(name);
-  db->dupsort = dupsort && db->name;
+  if (db->name && dupsort) db->flags |= DUPLICATES | (integerdup ? INTEGER_VALUES : 0);
+  if (db->name && integerkey) db->flags |= INTEGER_KEYS;
   db->dupfixed = dupfixed;
   return (PyObject *)db;
 }
@@ -58,16 +59,17 @@ static void database_dealloc(Database *db) {
 }
 
 static PyObject *boolean(bool value) { return value ? Py_True : Py_False; }
+static PyObject *flag(const Database *db, int which) { return boolean(has_flag(db, which)); }
 
 static PyObject *database_flags(Database *db, FASTCALL_PARAMETERS) {
   PARSE(argument, "flags", 0, {"txn"});
-  return Py_BuildValue("{sOsOsOsOsO}", "reverse_key", Py_False, "dupsort", boolean(db->dupsort), "integerkey",
-                       Py_False, "integerdup", Py_False, "dupfixed", boolean(db->dupfixed));
+  return Py_BuildValue("{sOsOsOsOsO}", "reverse_key", Py_False, "dupsort", flag(db, DUPLICATES), "integerkey",
+                       flag(db, INTEGER_KEYS), "integerdup", flag(db, INTEGER_VALUES), "dupfixed", boolean(db->dupfixed));
 }
 
 static PyObject *database_reduce(Database *db, NO_PARAMETERS) {
-  return Py_BuildValue("O(OOOO)", db->env->types->database, db->env, db->name ? db->name : Py_None,
-                       boolean(db->dupsort), boolean(db->dupfixed));
+  return Py_BuildValue("O(OOOOOO)", db->env->types->database, db->env, db->name ? db->name : Py_None,
+                       flag(db, DUPLICATES), boolean(db->dupfixed), flag(db, INTEGER_KEYS), flag(db, INTEGER_VALUES));
 }
 
 static PyMethodDef methods[] = {

@@ -12,13 +12,18 @@ static int open_finder(Transaction *txn, nt_tree *tree) {
   return nt_cursor_open(txn->handle, tree, &txn->finder);
 }
 
+int finder_seek(Transaction *txn, nt_tree *tree, nt_bytes *key) {
+  PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
+  int code = open_finder(txn, tree);
+  if (code == NT_OK) code = nt_cursor_get(txn->finder, NT_SEEK, key, NULL);
+  transaction_resume(txn, thread);
+  return code;
+}
+
 /* Moves txn->finder to the first entry from target on. Returns NT_NOT_FOUND unless that has the key of pair. */
 static int find(Transaction *txn, nt_tree *tree, const Pair *pair, nt_bytes target, nt_bytes *found) {
   *found = target;
-  PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
-  int code = open_finder(txn, tree);
-  if (code == NT_OK) code = nt_cursor_get(txn->finder, NT_SEEK, found, NULL);
-  transaction_resume(txn, thread);
+  int code = finder_seek(txn, tree, found);
   return code == NT_OK && !starts_with(*found, pair_key(pair)) ? NT_NOT_FOUND : code;
 }
 
@@ -93,14 +98,14 @@ int duplicates_delete(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes va
   return is_done ? NT_OK : RAISED;
 }
 
-PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value) {
+PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const nt_bytes *value) {
   /* An invalid value must not delete the previous ones. */
-  if (value && !check_sizes(key, buffer_bytes(value))) return NULL;
+  if (value && !check_sizes(key, *value)) return NULL;
   OWNED previous = duplicates_get(txn, tree, key);
   if (!previous) return NULL;
   nt_bytes first = previous == Py_None ? NO_BYTES : object_bytes(previous);
   if (duplicates_delete(txn, tree, key, first, value != NULL) == RAISED) return NULL;
   PAIR pair = {0};
-  if (value && !edited(txn, duplicates_put(txn, tree, key, buffer_bytes(value), 0, &pair))) return NULL;
+  if (value && !edited(txn, duplicates_put(txn, tree, key, *value, 0, &pair))) return NULL;
   return Py_NewRef(previous);
 }

@@ -117,17 +117,27 @@ typedef struct {
   Link link;
 } Environment;
 
+/* How a database differs from its tree. */
+enum {
+  DUPLICATES = 1,     /* the tree's keys are pairs: see pairs.c */
+  INTEGER_KEYS = 2,   /* see integers.c */
+  INTEGER_VALUES = 4, /* only with DUPLICATES */
+};
+
 typedef struct {
   PyObject_HEAD
   Environment *env;
   PyObject *name;  /* bytes: the name of the tree; NULL for the main database */
   nt_tree *handle; /* valid only in transactions with the same attachment_id */
   unsigned long attachment_id;
-  bool dupsort;  /* the tree's keys are pairs */
-  bool dupfixed; /* has no effect */
+  uint8_t flags;
+  bool dupfixed;   /* has no effect */
+  size_t key_size; /* with INTEGER_KEYS: that of the stored keys when they were last measured, or 0 */
 } Database;
 
-static inline bool has_duplicates(const Database *db) { return db && db->dupsort; }
+static inline bool is_plain(const Database *db) { return !db || !db->flags; }
+static inline bool has_flag(const Database *db, int flag) { return db && db->flags & flag; }
+static inline bool has_duplicates(const Database *db) { return has_flag(db, DUPLICATES); }
 
 typedef enum { TRANSACTION_ENDED, TRANSACTION_ACTIVE, TRANSACTION_ENDED_BY_CLOSE } TransactionState;
 
@@ -137,8 +147,10 @@ typedef struct {
   Database *db;   /* the default database, or NULL */
   nt_txn *handle; /* outlives the active state while views exist */
   nt_tree *existing_tree;
-  nt_cursor *finder; /* NULL, or the cursor in finder_tree with which duplicates.c searches */
+  nt_cursor *finder; /* NULL, or the cursor in finder_tree of finder_seek */
   nt_tree *finder_tree;
+  nt_tree *sized_tree; /* NULL, or a tree whose integer keys all have key_size bytes */
+  size_t key_size;
   unsigned long generation, attachment_id;
   FileID file;       /* this and the next are for transaction_inherit */
   uint64_t snapshot;
@@ -161,6 +173,7 @@ typedef struct {
   unsigned long generation;
   nt_bytes last_key;     /* the handle's key; valid while on_entry */
   PyObject *deleted_key; /* bytes or NULL; see gaps.c */
+  uint8_t flags;         /* those of db */
   bool positioned;
   bool by_put;   /* only a put has positioned the cursor */
   bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
@@ -200,7 +213,7 @@ bool yield_to_threads(void);
 /* A HOT function inlines all that it calls, across files, except the COLD functions. */
 #define HOT __attribute__((flatten))
 #define COLD __attribute__((cold, noinline))
-/* Keeps a function for duplicates out of the HOT functions of plain databases. */
+/* Keeps a function for databases with flags out of the HOT functions of plain databases. */
 #define APART __attribute__((noinline))
 
 static inline void release_object(PyObject **object) { Py_XDECREF(*object); }
@@ -328,7 +341,7 @@ bool file_id_matches(FileID a, FileID b);
 bool transaction_inherit(Transaction *txn);
 COLD bool cursor_inherit(Cursor *cursor);
 
-/* records.c: operations on single keys. */
+/* records.c: operations on single keys. Keys and values are as the program sees them. */
 
 PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_contains(Transaction *txn, FASTCALL_PARAMETERS);
@@ -336,13 +349,15 @@ PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_replace(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *record_pop(Transaction *txn, FASTCALL_PARAMETERS);
-/* Returns NT_OK, NT_EXISTS or RAISED. With duplicates, *key becomes the bytes of *pair, where a cursor goes. */
-int record_store(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value,
-                 uint32_t flags, Pair *pair);
-/* For a plain database. Returns NT_OK, NT_NOT_FOUND or RAISED. */
+/* Returns the raw value, which is the first one with duplicates, or None. */
+APART PyObject *record_find(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key);
+/* Returns NT_OK, NT_EXISTS or RAISED. *key becomes the stored key, where a cursor goes, and may point into *pair. */
+int record_store(Transaction *txn, Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value, uint32_t flags,
+                 Pair *pair);
+/* Takes a stored key of a database without duplicates. Returns NT_OK, NT_NOT_FOUND or RAISED. */
 int record_remove(Transaction *txn, nt_tree *tree, nt_bytes key);
 /* Returns the previous raw value or None. A NULL value deletes the key, or its first duplicate. */
-PyObject *record_exchange(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
+PyObject *record_exchange(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
 
 /* pairs.c */
 
@@ -357,20 +372,37 @@ bool pair_take_key(Pair *pair, nt_bytes stored);
 /* Sets pair to bytes that sort after all values of an entry's key, and before the next key. */
 bool pair_pass_key(Pair *pair, nt_bytes stored);
 PyObject *pair_decode_key(const Pair *pair);
+/* The size of an entry's key without its encoding. 0 if the entry is invalid. */
+size_t pair_decoded_key_size(nt_bytes stored);
 
-/* duplicates.c */
+/* integers.c. An encoder does nothing unless db has its flag. Otherwise it points the bytes to their stored form in
+ * storage, which has room for INTEGER_MAX bytes, or it raises. A put must have entered db. */
 
+enum { INTEGER_MAX = 8 };
+bool integers_encode_key(Transaction *txn, Database *db, nt_bytes *key, unsigned char *storage, bool is_put);
+/* key is in its stored form. */
+bool integers_encode_value(Transaction *txn, Database *db, nt_bytes key, nt_bytes *value, unsigned char *storage);
+/* For a value that replaces all others of its key, and so may have another size. */
+bool integers_encode_only_value(const Database *db, nt_bytes *value, unsigned char *storage);
+/* Consumes a stored integer, which is bytes, None or NULL, and returns the native one. */
+PyObject *integers_decode(PyObject *raw);
+
+/* duplicates.c. Here and in duplicate_moves.c, integers are in their stored form. */
+
+/* Moves txn->finder to the first entry from *key on, and sets *key. Returns the library's code. */
+int finder_seek(Transaction *txn, nt_tree *tree, nt_bytes *key);
 /* Returns the first raw value or None. */
 APART PyObject *duplicates_get(Transaction *txn, nt_tree *tree, nt_bytes key);
 /* Returns the library's code or RAISED. *pair is the entry, or only its key if NT_NO_OVERWRITE has rejected it. */
 APART int duplicates_put(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes value, uint32_t flags, Pair *pair);
 /* Returns NT_OK, NT_NOT_FOUND or RAISED. */
 int duplicates_delete(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes value, bool all_values);
-PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const Py_buffer *value);
+PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, const nt_bytes *value);
 
 /* trees.c: operations on whole databases. */
 
-PyObject *tree_kinds(Transaction *txn, PyObject *name);
+/* Lists the marks of the trees that store a database of this name. A valid file has at most one. */
+PyObject *tree_marks(Transaction *txn, PyObject *name);
 PyObject *tree_create(Transaction *txn, PyObject *name);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
@@ -402,6 +434,7 @@ bool cursor_enter_tree(Cursor *cursor, nt_tree **tree);
 bool cursor_move(Cursor *cursor, int operation, Part parts, Entry *entry);
 /* The same for an operation of nt_cursor_get, as if the database were plain. */
 bool cursor_move_handle(Cursor *cursor, int operation, Part parts, Entry *entry);
+/* key is as the program sees it. */
 bool cursor_seek(Cursor *cursor, nt_bytes key, bool exact);
 /* Moves to where record_store leaves the cursor. key is as that has set it. */
 bool cursor_follow_put(Cursor *cursor, nt_bytes key, uint32_t flags, bool was_written);

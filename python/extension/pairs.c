@@ -52,6 +52,13 @@ static size_t stored_key_size(nt_bytes stored) {
   return 0;
 }
 
+size_t pair_decoded_key_size(nt_bytes stored) {
+  const unsigned char *start = stored.data;
+  size_t size = 0, end = stored_key_size(stored);
+  for (size_t at = 0; at + 2 < end; at += 1 + (start[at] == 0)) size++;
+  return size;
+}
+
 bool pair_take_key(Pair *pair, nt_bytes stored) {
   size_t size = stored_key_size(stored);
   if (size == 0) return raise_error("CorruptedError", "the database has an entry that is not a duplicate");

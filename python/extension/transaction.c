@@ -284,7 +284,7 @@ static PyMethodDef methods[] = {
     NOARGS("id", id_method, "id($self, /)\n--\n\nReturn the number of the commit that this transaction sees or makes."),
     NOARGS("commit", commit_method_restated, "commit($self, /)\n--\n\nCommit the transaction."),
     NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
-    {"_tree_kinds", (PyCFunction)tree_kinds, METH_O, NULL},
+    {"_tree_marks", (PyCFunction)tree_marks, METH_O, NULL},
     {"_create_tree", (PyCFunction)tree_create, METH_O, NULL},
     NOARGS("_check_entries", check_entries, NULL),
     NOARGS("_tree_names", tree_names, NULL),

@@ -1,18 +1,43 @@
 /* The methods of Transaction that create, list, measure or delete databases. */
 #include "engine.h"
 
-/* Bit 0 is set if a tree has this name, and bit 1 if one has it with the mark of duplicates. */
-PyObject *tree_kinds(Transaction *txn, PyObject *name) {
-  if (PyBytes_Size(name) < 0 || !transaction_enter(txn)) return NULL;
-  nt_tree *tree;
-  nt_bytes bytes = object_bytes(name);
-  int plain = nt_tree_open_bytes(txn->handle, bytes, 0, &tree);
-  if (plain != NT_NOT_FOUND && !succeeded(plain)) return NULL;
-  /* The mark is the zero byte that follows every bytes object. It makes the longest name invalid. */
-  bytes.size++;
-  int marked = nt_tree_open_bytes(txn->handle, bytes, 0, &tree);
-  if (marked != NT_NOT_FOUND && marked != NT_INVALID && !succeeded(marked)) return NULL;
-  return PyLong_FromLong((plain == NT_OK) | (marked == NT_OK) << 1);
+#include <stdlib.h>
+
+/* What follows a database's name in that of its tree: see _trees.py. */
+static const nt_bytes marks[] = {{"", 0}, {"\0", 1}, {"\0k", 2}, {"\0kd", 3}, {"\0i", 2}, {"\0ki", 3}};
+enum { MARK_COUNT = sizeof marks / sizeof *marks, MARK_MAX = 3 };
+
+/* Bit i of *found says whether a tree has name and marks[i]. Returns the library's code, and needs no GIL. */
+static int find_marks(nt_txn *txn, nt_bytes name, unsigned *found) {
+  *found = 0;
+  char *joined = malloc(name.size + MARK_MAX);
+  if (!joined) return NT_IO;
+  memcpy(joined, name.data, name.size);
+  int code = NT_OK;
+  for (int at = 0; at < MARK_COUNT && code == NT_OK; at++) {
+    nt_tree *tree;
+    memcpy(joined + name.size, marks[at].data, marks[at].size);
+    code = nt_tree_open_bytes(txn, (nt_bytes){joined, name.size + marks[at].size}, 0, &tree);
+    if (code == NT_OK) *found |= 1u << at;
+    /* A mark makes the longest names invalid. */
+    if (code == NT_NOT_FOUND || (code == NT_INVALID && at > 0)) code = NT_OK;
+  }
+  free(joined);
+  return code;
+}
+
+PyObject *tree_marks(Transaction *txn, PyObject *name) {
+  unsigned found;
+  OWNED list = PyList_New(0);
+  if (!list || PyBytes_Size(name) < 0 || !transaction_enter(txn) ||
+      !succeeded(find_marks(txn->handle, object_bytes(name), &found)))
+    return NULL;
+  for (int at = 0; at < MARK_COUNT; at++) {
+    if (!(found >> at & 1)) continue;
+    OWNED mark = raw_copy(marks[at]);
+    if (!mark || PyList_Append(list, mark) < 0) return NULL;
+  }
+  return Py_NewRef(list);
 }
 
 PyObject *tree_create(Transaction *txn, PyObject *name) {
@@ -33,11 +58,11 @@ PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {
   return Py_NewRef(list);
 }
 
-/* Deletes the key that list_database in _environment.py has put, unless it has a value of the program's own. */
+/* Deletes the key that list_database in _trees.py has put, unless it has a value of the program's own. */
 static bool unlist_database(Transaction *txn, const Database *db) {
   static const unsigned char record[48] = {[40 ... 47] = 0xFF};
   nt_bytes name = object_bytes(db->name), value;
-  name.size -= db->dupsort;
+  name.size = strlen(name.data);
   int code = nt_get(txn->handle, NULL, name, &value);
   if (code != NT_OK) return code == NT_NOT_FOUND || succeeded(code);
   return !are_equal(value, (nt_bytes){record, sizeof record}) || record_remove(txn, NULL, name) != RAISED;

@@ -2,17 +2,20 @@
 
 import contextlib
 import importlib
+import itertools
+import operator
 import os
 from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ._copy import Entry, append_all
 from ._engine import Transaction
-from ._environment import DUPSORT_MARK, MAIN_TREE, copy_mode, list_database
+from ._environment import copy_mode
 from ._errors import Error, IncompatibleError, InvalidError
 from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
 from ._progress import Progress
 from ._staging import new_database, sync
+from ._trees import MAIN_TREE, MARKS, Flags, list_database
 
 # LMDB's maximum.
 DATABASES_MAX = 32765
@@ -46,19 +49,52 @@ class Source:
             return False
         return True
 
-    def has_duplicates(self, db: Any, title: str, is_main: bool) -> bool:
+    def flags(self, db: Any, title: str, is_main: bool) -> Flags:
         """Raise if the database has flags that Needletail lacks."""
         flags = [flag for flag, is_set in db.flags(self.txn).items() if is_set]
-        supported = ("dupsort", "dupfixed") if "dupsort" in flags and not is_main else ()
-        if others := [flag for flag in flags if flag not in supported]:
-            where = " in the main database, which the name 'default' also means" if is_main and "dupsort" in others else ""
+        supported = ("integerkey", "dupsort", "dupfixed", "integerdup") if "dupsort" in flags else ("integerkey",)
+        if others := [flag for flag in flags if is_main or flag not in supported]:
+            where = " in the main database, which the name 'default' also means" if is_main else ""
             raise IncompatibleError(f"{title} uses {' and '.join(others)}, which Needletail does not support{where}")
-        return bool(flags)
+        return "dupsort" in flags, "integerkey" in flags, "integerdup" in flags
+
+
+def stored_integer(native: bytes | memoryview, size: int, what: str) -> bytes:
+    """The encoding of python/extension/integers.c. size is that of the integer's predecessor, or 0."""
+    if len(native) not in (4, 8) or size not in (0, len(native)):
+        sizes = f"{size} and {len(native)}" if size else len(native)
+        raise IncompatibleError(f"{what} of {sizes} bytes, but all of them must have 4, or all 8")
+    return bytes(native)[::-1]
+
+
+def stored_integer_keys(entries: Iterable[Entry], title: str) -> Iterator[Entry]:
+    size, what = 0, f"{title} has integer keys"
+    for key, value in entries:
+        yield stored_integer(key, size, what), value
+        size = len(key)
+
+
+def stored_integer_values(entries: Iterable[Entry], title: str) -> Iterator[Entry]:
+    what = f"a key of {title} has integer values"
+    for _, duplicates in itertools.groupby(entries, operator.itemgetter(0)):
+        size = 0
+        for key, value in duplicates:
+            yield key, stored_integer(value, size, what)
+            size = len(value)
 
 
 def stored_pairs(entries: Iterable[Entry]) -> Iterator[Entry]:
     """The encoding of python/extension/pairs.c. A put would reject the empty and long values that some LMDB releases store."""
     return ((bytes(key).replace(b"\0", b"\0\xff") + b"\0\0" + value, b"") for key, value in entries)
+
+
+def stored_entries(entries: Iterable[Entry], flags: Flags, title: str) -> Iterable[Entry]:
+    dupsort, integerkey, integerdup = flags
+    if integerkey:
+        entries = stored_integer_keys(entries, title)
+    if integerdup:
+        entries = stored_integer_values(entries, title)
+    return stored_pairs(entries) if dupsort else entries
 
 
 def import_lmdb() -> Any:
@@ -94,14 +130,13 @@ def check_name(name: bytes, title: str, main_entries: int) -> None:
 
 def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
-    source.has_duplicates(main, title, is_main=True)
+    source.flags(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
         total = main_entries = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
     for name, db in source.named.items():
         title = f"the database '{name.decode(errors='backslashreplace')}'"
-        tree, entries = name, source.txn.cursor(db)
-        if source.has_duplicates(db, title, is_main=name == MAIN_TREE):
-            tree, entries = name + DUPSORT_MARK, stored_pairs(entries)
+        flags = source.flags(db, title, is_main=name == MAIN_TREE)
+        tree, entries = name + MARKS[flags], stored_entries(source.txn.cursor(db), flags, title)
         check_name(name, title, main_entries)
         with Progress(title, source.txn.stat(db)["entries"]) as progress:
             total += append_all(txn, None if tree == MAIN_TREE else tree, entries, progress.show)

@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._environment import MAIN_TREE, Environment
+from ._environment import Environment
 from ._errors import CorruptedError
 from ._staging import new_database
 from ._system_errors import system_error
+from ._trees import MAIN_TREE
 
 # Signal handlers and other threads run between batches.
 BATCH_ENTRIES = 256
@@ -42,7 +43,7 @@ def copy_entries(snapshot: Transaction[Any], target: Environment) -> None:
     # The copy has new checksums, so it would hide an invalid leaf for good.
     snapshot._check_entries()
     with target.begin(write=True) as txn:
-        # dbs() would hide the mark of a tree with duplicates.
+        # dbs() would hide the marks that record flags.
         for tree in [None, *(name for name in snapshot._tree_names() if name != MAIN_TREE)]:
             append_all(txn, tree, snapshot.cursor(_Database(snapshot.env, tree)))
 

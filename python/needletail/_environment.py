@@ -13,17 +13,10 @@ from ._engine import BaseEnvironment, Transaction, _Database
 from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError, _MainFlagsError
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
 from ._system_errors import directory_error, with_code
+from ._trees import MAIN_TREE, Flags, database_name, open_named
 from ._workers import close_when_worker_ends
 
 SHARED_SUFFIX = "-shm"
-# The engine's name for the main database.
-MAIN_TREE = b"default"
-# Ends the name of a tree with sorted duplicates: docs/internals/format-keys.md.
-DUPSORT_MARK = b"\0"
-# The bits of Transaction._tree_kinds().
-PLAIN, MARKED = 1, 2
-# LMDB's record of an empty named database. python/extension/trees.c deletes it with the database.
-DATABASE_RECORD = bytes(40) + b"\xff" * 8
 
 
 def absolute(path: str) -> str:
@@ -79,30 +72,6 @@ def set_permissions(file: str, mode: int) -> None:
                 # The second file is absent on a network file system.
                 for path in (file, file + SHARED_SUFFIX):
                     os.chmod(path, mode & 0o666 & ~int(line.split()[1], 8))
-
-
-def list_database(txn: Transaction[Any], name: bytes) -> None:
-    """Programs for py-lmdb look for a named database among the keys of the main one."""
-    txn.put(name, DATABASE_RECORD, overwrite=False, db=_Database(txn.env, None))
-
-
-def open_named(txn: Transaction[Any], name: bytes, dupsort: bool, dupfixed: bool, create: bool) -> _Database | None:
-    """Return None if the database does not exist afterwards."""
-    kinds = txn._tree_kinds(name)
-    if kinds == PLAIN | MARKED:
-        raise IncompatibleError(f"the file has a database {name!r} with dupsort and one without, which a release before 0.6.0 or a "
-                                "program in another language has created; drop the latter with that program")
-    if dupsort and kinds == PLAIN:
-        raise IncompatibleError(f"the database {name!r} exists without dupsort")
-    dupsort = dupsort or kinds == MARKED
-    if dupfixed and not dupsort:
-        raise IncompatibleError("dupfixed needs dupsort=True")
-    tree = name + DUPSORT_MARK if dupsort else name
-    if create and not kinds:
-        txn._create_tree(tree)
-        if txn.env._new_name == LMDB_FILE:
-            list_database(txn, name)
-    return _Database(txn.env, tree, dupsort, dupfixed) if kinds or create else None
 
 
 def check_copy_arguments(compact: bool, txn: object) -> None:
@@ -226,13 +195,15 @@ class Environment(BaseEnvironment):
     ) -> _Database:
         """Return the database named key, or the main database. Without txn, creating one commits a transaction.
 
-        With dupsort, a key has a sorted set of values. The file records that, so later calls may omit it.
+        With dupsort, a key has a sorted set of values; dupfixed and integerdup imply it. With integerkey, keys are native
+        unsigned integers of 4 or 8 bytes, and sort as numbers. integerdup means the same for values. The file records
+        these flags, except for dupfixed, so later calls may omit them.
         """
         self._check_open()
         if key is None and (reverse_key or dupsort or integerkey or integerdup or dupfixed):
             raise _MainFlagsError("the main database takes no flags; use a named one")
-        if reverse_key or integerkey or integerdup:
-            raise IncompatibleError("reverse_key, integerkey and integerdup are not supported")
+        if reverse_key:
+            raise IncompatibleError("reverse_key is not supported")
         if key is None:
             return _Database(self, None)
         if isinstance(key, str):
@@ -241,25 +212,26 @@ class Environment(BaseEnvironment):
         if name == MAIN_TREE:
             warnings.warn("the name 'default' means the main database, unlike in LMDB; use open_db() or another name",
                           stacklevel=2)
+        flags = bool(dupsort or dupfixed or integerdup), bool(integerkey), bool(integerdup)
         # Programs call this in every transaction, and _restating() would take as long as all the rest.
         try:
-            return self._open_named(name, txn, dupsort, dupfixed, create)
+            return self._open_named(name, txn, flags, dupfixed, create)
         except Error as error:
             self._restate(error, "mdb_dbi_open")
             raise
 
-    def _open_named(self, name: bytes, txn: Transaction[Any] | None, dupsort: bool, dupfixed: bool, create: bool) -> _Database:
+    def _open_named(self, name: bytes, txn: Transaction[Any] | None, flags: Flags, dupfixed: bool, create: bool) -> _Database:
         if not name or b"\0" in name:
             raise BadValsizeError("a database name must not be empty or contain a zero byte")
         if txn is not None:
             self._check_owner(txn)
-            db = open_named(txn, name, dupsort, dupfixed, create)
+            db = open_named(txn, name, flags, dupfixed, create)
         else:
             with self.begin() as reader:
-                db = open_named(reader, name, dupsort, dupfixed, False)
+                db = open_named(reader, name, flags, dupfixed, False)
             if db is None and create:
                 with self.begin(write=True) as writer:
-                    db = open_named(writer, name, dupsort, dupfixed, True)
+                    db = open_named(writer, name, flags, dupfixed, True)
         if db is None:
             raise NotFoundError(f"the database {name!r} does not exist")
         return db
@@ -267,7 +239,7 @@ class Environment(BaseEnvironment):
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
         """Return the names of the named databases."""
         with self._snapshot(txn) as reader:
-            return list(dict.fromkeys(name.removesuffix(DUPSORT_MARK) for name in reader._tree_names() if name != MAIN_TREE))
+            return list(dict.fromkeys(database_name(tree) for tree in reader._tree_names() if tree != MAIN_TREE))
 
     @contextlib.contextmanager
     def _snapshot(self, txn: Transaction[Any] | None) -> Iterator[Transaction[Any]]:

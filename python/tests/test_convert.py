@@ -9,7 +9,7 @@ import sys
 import lmdb
 import needletail
 import pytest
-from needletail._environment import DATABASE_RECORD
+from needletail._trees import DATABASE_RECORD
 from test_copy import contents
 
 
@@ -57,9 +57,10 @@ def test_conversion_in_place_changes_no_file_of_lmdb(tmp_path):
 
 
 @pytest.mark.parametrize(("databases", "flags", "message"), [
-    ({b"a": {b"k": b"1234"}}, ["dupsort", "integerdup"], "'a' uses integerdup,"),
+    ({b"a": {b"k": b"12"}}, ["integerdup"], "'a' has integer values of 2 bytes"),
     ({b"default": {b"k": b"v"}}, ["dupsort"], "'default' uses dupsort"),
-    ({b"a": {b"1234": b"v"}}, ["integerkey"], "'a' uses integerkey"),
+    ({b"default": {}}, ["integerkey"], "'default' uses integerkey"),
+    ({b"a": {b"12345678": b"v", b"1233": b"v"}}, ["integerkey"], "'a' has integer keys of 4 and 8 bytes"),
     ({b"a": {}}, ["reverse_key"], "'a' uses reverse_key"),
     ({b"\xff": {}}, [], "is not UTF-8"),
     ({None: {b"k": b"v"}, b"default": {}}, [], "would share their keys"),

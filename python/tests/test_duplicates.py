@@ -59,8 +59,14 @@ def test_the_file_records_the_flag(env, tags):
         txn.get(b"a")
 
 
+def test_dupfixed_implies_dupsort(env):
+    with env.begin(write=True, db=env.open_db(b"index", dupfixed=True)) as txn:
+        assert txn.put(b"k", b"22") and txn.put(b"k", b"11")
+        assert list(txn.cursor().iternext(keys=False)) == [b"11", b"22"]
+
+
 @pytest.mark.parametrize(("name", "flags"), [
-    (b"named", ["dupsort"]), (None, ["dupsort"]), (b"new", ["dupfixed"]), (b"new", ["dupsort", "integerdup"]),
+    (b"named", ["dupsort"]), (None, ["dupsort"]), (b"named", ["dupfixed"]), (b"named", ["integerdup"]),
     pytest.param(b"default", ["dupsort"], marks=pytest.mark.filterwarnings("ignore")),
 ])
 def test_unsuitable_flags_create_nothing(env, name, flags):

@@ -1,4 +1,4 @@
-"""Random calls on a database with sorted duplicates, compared with py-lmdb. A test's name has its seed."""
+"""Random calls on a database with sorted duplicates, also of integers, compared with py-lmdb. A test's name has its seed."""
 
 import itertools
 import os
@@ -13,33 +13,44 @@ SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("NEEDLETAIL_SEEDS", "6
 # They are prefixes of each other, and contain the bytes of the encoding. The longest exceed what a leaf stores inline.
 WORDS = [bytes(word) for size in (1, 2, 3) for word in itertools.product(b"\0\1a\xff", repeat=size)] + [
     b"\0" * 511, b"\0" * 510 + b"\1", b"a" * 511, b"\xff" * 300]
+# The sizes of integer keys and of integer values. 0 means words.
+SIZES = [(0, 0), (4, 0), (8, 0), (0, 4), (0, 8), (4, 8), (8, 4)]
+# Words get every seed, and each kind of integers a sixth of them, in rotation.
+RUNS = [(seed, sizes) for seed in SEEDS for at, sizes in enumerate(SIZES) if at == 0 or (seed // 6 + at - seed) % 6 == 0]
 STEPS = ["next", "prev", "next_dup", "prev_dup", "next_nodup", "prev_nodup", "first_dup", "last_dup"]
 SEARCHES = ["set_key", "set_range", "set_key_dup", "set_range_dup", "get", "pop", "replace", "next_nodup", "prev_nodup"]
 ITERATORS = ["iternext", "iterprev", "iternext_dup", "iterprev_dup", "iternext_nodup", "iterprev_nodup"]
 
 
+def vocabulary(size):
+    """These integers sort differently as numbers and as bytes, and some have the top bit."""
+    return [bytes([low, second, *[0] * (size - 3), high]) for low, second, high in itertools.product(b"\0\1a\xff", repeat=3)] if size else WORDS
+
+
 class Side:
     """One engine's write transaction, with the cursor under test and another one."""
 
-    def __init__(self, env):
-        self.txn = env.begin(write=True, db=env.open_db(b"pairs", dupsort=True))
+    def __init__(self, env, sizes):
+        db = env.open_db(b"pairs", dupsort=True, integerkey=sizes[0] > 0, integerdup=sizes[1] > 0)
+        self.txn = env.begin(write=True, db=db)
         self.cursor, self.other = self.txn.cursor(), self.txn.cursor()
-        self.history = []
+        self.history, self.absent_key = [], b"?" * (sizes[0] or 6)
 
 
 @pytest.fixture
-def sides(tmp_path):
+def sides(tmp_path, sizes):
     with needletail.open(tmp_path / "ours") as ours, lmdb.open(str(tmp_path / "theirs"), max_dbs=1, map_size=1 << 30) as theirs:
-        yield Side(ours), Side(theirs)
+        yield Side(ours, sizes), Side(theirs, sizes)
 
 
 class Words:
     """A seed has few keys with many values, or the reverse."""
 
-    def __init__(self, seed):
+    def __init__(self, seed, sizes):
         self.random = random.Random(seed)
-        self.keys = self.random.sample(WORDS, [3, 20, len(WORDS)][seed % 3])
-        self.values = self.random.sample(WORDS, [len(WORDS), 6, 3][seed % 3])
+        keys, values = map(vocabulary, sizes)
+        self.keys = self.random.sample(keys, [3, 20, len(keys)][seed % 3])
+        self.values = self.random.sample(values, [len(values), 6, 3][seed % 3])
 
     def pair(self):
         return self.random.choice(self.keys), self.random.choice(self.values)
@@ -116,7 +127,7 @@ def perform(sides, name, call, key, value, item):
 def position(side):
     """After first_dup() and last_dup(), py-lmdb can show a stale key until the next edit."""
     if value := side.cursor.value():
-        side.txn.delete(b"absent")
+        side.txn.delete(side.absent_key)
     return side.cursor.key(), value
 
 
@@ -127,9 +138,9 @@ def is_comparable(sides, move, item, is_replaced):
     return move.endswith("next_dup") or not move.endswith("_dup") or sides[0].txn.get(item[0]) is not None
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_random_calls_match_py_lmdb(sides, seed):
-    words, item = Words(seed), (b"", b"")
+@pytest.mark.parametrize(("seed", "sizes"), RUNS, ids=str)
+def test_random_calls_match_py_lmdb(sides, seed, sizes):
+    words, item = Words(seed, sizes), (b"", b"")
     for step in range(10_000):
         if sides[0].txn.stat()["entries"] < 12:
             refill(sides, words, 100)
@@ -162,9 +173,9 @@ def test_random_calls_match_py_lmdb(sides, seed):
 
 
 @pytest.mark.parametrize("iterator", ITERATORS)
-@pytest.mark.parametrize("seed", SEEDS)
-def test_iteration_with_random_edits_matches_py_lmdb(sides, seed, iterator):
-    words = Words(seed)
+@pytest.mark.parametrize(("seed", "sizes"), RUNS, ids=str)
+def test_iteration_with_random_edits_matches_py_lmdb(sides, seed, sizes, iterator):
+    words = Words(seed, sizes)
     for turn in range(60):
         refill(sides, words, 60)
         start = words.pair()[0]

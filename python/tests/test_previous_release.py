@@ -248,3 +248,24 @@ def test_release_0_5_0_neither_misreads_nor_loses_duplicates(tmp_path):
             new('env.open_db(b"tags")')
         old("[(txn := env.begin(write=True)).drop(plain), txn.commit()]")
         assert new('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "2"]
+
+
+@pytest.mark.parametrize("flag", ["integerkey", "integerdup"])
+def test_release_0_6_0_neither_misreads_nor_loses_integers(tmp_path, flag):
+    """docs/develop/python.md states each of these results."""
+    (tmp_path / "copy").mkdir()
+    read = '[value.decode() for _, value in env.begin(env.open_db(b"ids")).cursor()]'
+    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process("0.6.0", "ledger", tmp_path / "db") as old:
+        new(f'[(txn := env.begin(env.open_db(b"ids", {flag}=True), write=True)).put(b"1234", b"5678"), txn.commit()]')
+        assert old("env.dbs()") == [repr(b"ids\0k" if flag == "integerkey" else b"ids\0i")]
+        for options, message in (("create=False", "does not exist"), (f"{flag}=True", "not supported")):
+            with pytest.raises(RuntimeError, match=message):
+                old(f'env.open_db(b"ids", {options})')
+        old(f"env.copy({str(tmp_path / 'copy')!r})")
+        with Process(CURRENT, "ledger", tmp_path / "copy") as copy:
+            assert copy(read) == ["5678"]
+        assert old('list(env.begin(plain := env.open_db(b"ids")).cursor())') == []
+        with pytest.raises(RuntimeError, match=f"{flag} and one without"):
+            new(read)
+        old("[(txn := env.begin(write=True)).drop(plain), txn.commit()]")
+        assert new(read) == ["5678"]

@@ -1,0 +1,63 @@
+"""Which tree stores a named database. Its name records the database's flags: see docs/internals/format-keys.md."""
+
+from typing import Any
+
+from ._engine import Transaction, _Database
+from ._errors import IncompatibleError
+from ._files import LMDB_FILE
+
+# The engine's name for the main database.
+MAIN_TREE = b"default"
+# LMDB's record of an empty named database. python/extension/trees.c deletes it with the database.
+DATABASE_RECORD = bytes(40) + b"\xff" * 8
+
+# dupsort, integerkey and integerdup.
+Flags = tuple[bool, bool, bool]
+# What follows the database's name in that of its tree. python/extension/trees.c has the same marks.
+FLAGS: dict[bytes, Flags] = {
+    b"": (False, False, False),
+    b"\0": (True, False, False),
+    b"\0k": (False, True, False),
+    b"\0kd": (True, True, False),
+    b"\0i": (True, False, True),
+    b"\0ki": (True, True, True),
+}
+MARKS = {flags: mark for mark, flags in FLAGS.items()}
+
+
+def database_name(tree: bytes) -> bytes:
+    name, zero, suffix = tree.rpartition(b"\0")
+    return name if zero and zero + suffix in FLAGS else tree
+
+
+def describe(mark: bytes) -> str:
+    return " and ".join(name for name, is_set in zip(("dupsort", "integerkey", "integerdup"), FLAGS[mark], strict=True) if is_set)
+
+
+def list_database(txn: Transaction[Any], name: bytes) -> None:
+    """Programs for py-lmdb look for a named database among the keys of the main one."""
+    txn.put(name, DATABASE_RECORD, overwrite=False, db=_Database(txn.env, None))
+
+
+def existing_mark(txn: Transaction[Any], name: bytes, wanted: bytes) -> bytes | None:
+    """As in py-lmdb, an existing database ignores the wanted flags. A plain one rejects them instead."""
+    marks = txn._tree_marks(name)
+    if len(marks) > 1:
+        raise IncompatibleError(f"the file has a database {name!r} with {describe(marks[1])} and one without, which an earlier release "
+                                "or a program in another language has created; drop one of them with that program")
+    if wanted and marks == [b""]:
+        raise IncompatibleError(f"the database {name!r} exists without {describe(wanted)}")
+    return marks[0] if marks else None
+
+
+def open_named(txn: Transaction[Any], name: bytes, flags: Flags, dupfixed: bool, create: bool) -> _Database | None:
+    """Return None if the database does not exist afterwards."""
+    mark = existing_mark(txn, name, MARKS[flags])
+    if mark is None:
+        if not create:
+            return None
+        txn._create_tree(name + (mark := MARKS[flags]))
+        if txn.env._new_name == LMDB_FILE:
+            list_database(txn, name)
+    dupsort, integerkey, integerdup = FLAGS[mark]
+    return _Database(txn.env, name + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)
