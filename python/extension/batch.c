@@ -53,6 +53,15 @@ static bool batch_encode_keys(Batch *batch, Transaction *txn, Database *db) {
   return true;
 }
 
+static bool batch_hide_names(Batch *batch, Transaction *txn) {
+  for (Py_ssize_t at = 0; at < batch->count; at++) {
+    int code = names_filter(txn, batch->keys[at], batch->values[at].data ? batch->values[at] : NO_BYTES);
+    if (code == NT_NOT_FOUND) batch->values[at] = (nt_bytes){0};
+    else if (!succeeded(code)) return false;
+  }
+  return true;
+}
+
 static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
   if (has_flag(db, INTEGER_KEYS) && !batch_encode_keys(batch, txn, db)) return false;
   bool waits_for_disk = txn->env->exceeds_memory;
@@ -62,7 +71,7 @@ static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *
     for (Py_ssize_t at = 0; at < batch->count; at++) fault_in(batch->values[at]);
   }
   transaction_resume(txn, thread);
-  return succeeded(code);
+  return succeeded(code) && (!has_flag(db, HIDES_NAMES) || batch_hide_names(batch, txn));
 }
 
 static bool batch_make_results(Batch *batch, Transaction *txn) {

@@ -40,13 +40,13 @@ bool cursor_enter_tree(Cursor *cursor, nt_tree **tree) {
 static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *value) {
   bool stays = cursor->on_entry && (operation == NT_NEXT || operation == NT_PREV);
   /* An edit may have deleted the entry. */
-  int code = stays && cursor->txn->write ? nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL) : NT_OK;
+  int code = stays && cursor->txn->write ? cursor_fetch(cursor, NT_CURRENT, NULL, NULL) : NT_OK;
   stays = stays && code == NT_OK;
-  if (code == NT_OK || code == NT_NOT_FOUND) code = nt_cursor_get(cursor->handle, operation, key, value);
+  if (code == NT_OK || code == NT_NOT_FOUND) code = cursor_fetch(cursor, operation, key, value);
   cursor->on_entry = code == NT_OK;
   if (code == NT_OK) cursor->last_key = *key;
   if (code != NT_NOT_FOUND || !stays) return code;
-  code = nt_cursor_get(cursor->handle, operation == NT_NEXT ? NT_PREV : NT_NEXT, &cursor->last_key, NULL);
+  code = cursor_fetch(cursor, operation == NT_NEXT ? NT_PREV : NT_NEXT, &cursor->last_key, NULL);
   cursor->on_entry = code == NT_OK;
   return code == NT_OK ? NT_NOT_FOUND : code;
 }

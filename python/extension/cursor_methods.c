@@ -139,7 +139,7 @@ static PyObject *pop_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   OWNED owner = parse_key(argument[0], &key);
   uint64_t count;
   if (!owner || !cursor_enter_tree(cursor, &tree) || !cursor_seek(cursor, key, true) ||
-      !succeeded(nt_count(cursor->txn->handle, tree, &count)))
+      !tree_count(cursor->txn, cursor->db, tree, &count))
     return NULL;
   /* As in py-lmdb, a loop that pops the only entry continues with those that it adds. So no gap may open. */
   if (count == 1 && cursor->positioned) cursor->on_entry = false;
@@ -157,8 +157,8 @@ static PyObject *delete_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   if (!cursor->positioned) return Py_NewRef(Py_False);
   if (!cursor_enter_tree(cursor, &tree)) return NULL;
   if (cursor->pairs) return duplicates_delete_current(cursor, tree, all_values) ? Py_NewRef(Py_True) : NULL;
-  if (!edited(cursor->txn, nt_cursor_delete(cursor->handle)) || !gaps_open(cursor->txn, tree, entry.key, cursor))
-    return NULL;
+  int code = cursor->flags & HIDES_NAMES ? names_delete(cursor->txn, entry.key) : nt_cursor_delete(cursor->handle);
+  if (!edited(cursor->txn, code) || !gaps_open(cursor->txn, tree, entry.key, cursor)) return NULL;
   return cursor_move(cursor, NT_NEXT, PART_KEY, &entry) ? Py_NewRef(Py_True) : NULL;
 }
 

@@ -36,10 +36,10 @@ bool database_enter(Database *db, Transaction *txn, nt_tree **tree) {
 
 static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwargs) {
   PyObject *env, *name;
-  int dupsort = false, dupfixed = false, integerkey = false, integerdup = false;
-  static char *names[] = {"env", "name", "dupsort", "dupfixed", "integerkey", "integerdup", NULL};
-  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O|pppp", names, types_of(type)->environment, &env, &name, &dupsort,
-                                   &dupfixed, &integerkey, &integerdup) ||
+  int dupsort = false, dupfixed = false, integerkey = false, integerdup = false, hides_names = false;
+  static char *names[] = {"env", "name", "dupsort", "dupfixed", "integerkey", "integerdup", "hides_names", NULL};
+  if (!PyArg_ParseTupleAndKeywords(args, kwargs, "O!O|ppppp", names, types_of(type)->environment, &env, &name, &dupsort,
+                                   &dupfixed, &integerkey, &integerdup, &hides_names) ||
       (name != Py_None && PyBytes_Size(name) < 0))
     return NULL;
   Database *db = (Database *)PyType_GenericAlloc(type, 0);
@@ -48,6 +48,7 @@ static PyObject *database_new(PyTypeObject *type, PyObject *args, PyObject *kwar
   db->name = name == Py_None ? NULL : Py_NewRef(name);
   if (db->name && dupsort) db->flags |= DUPLICATES | (integerdup ? INTEGER_VALUES : 0);
   if (db->name && integerkey) db->flags |= INTEGER_KEYS;
+  if (hides_names) db->flags = HIDES_NAMES;
   db->dupfixed = dupfixed;
   return (PyObject *)db;
 }
@@ -68,8 +69,9 @@ static PyObject *database_flags(Database *db, FASTCALL_PARAMETERS) {
 }
 
 static PyObject *database_reduce(Database *db, NO_PARAMETERS) {
-  return Py_BuildValue("O(OOOOOO)", db->env->types->database, db->env, db->name ? db->name : Py_None,
-                       flag(db, DUPLICATES), boolean(db->dupfixed), flag(db, INTEGER_KEYS), flag(db, INTEGER_VALUES));
+  return Py_BuildValue("O(OOOOOOO)", db->env->types->database, db->env, db->name ? db->name : Py_None,
+                       flag(db, DUPLICATES), boolean(db->dupfixed), flag(db, INTEGER_KEYS), flag(db, INTEGER_VALUES),
+                       flag(db, HIDES_NAMES));
 }
 
 static PyMethodDef methods[] = {

@@ -122,6 +122,7 @@ enum {
   DUPLICATES = 1,     /* the tree's keys are pairs: see pairs.c */
   INTEGER_KEYS = 2,   /* see integers.c */
   INTEGER_VALUES = 4, /* only with DUPLICATES */
+  HIDES_NAMES = 8,    /* only alone: see names.c */
 };
 
 typedef struct {
@@ -355,7 +356,7 @@ APART PyObject *record_find(Transaction *txn, Database *db, nt_tree *tree, nt_by
 int record_store(Transaction *txn, Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value, uint32_t flags,
                  Pair *pair);
 /* Takes a stored key of a database without duplicates. Returns NT_OK, NT_NOT_FOUND or RAISED. */
-int record_remove(Transaction *txn, nt_tree *tree, nt_bytes key);
+int record_remove(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes key);
 /* Returns the previous raw value or None. A NULL value deletes the key, or its first duplicate. */
 PyObject *record_exchange(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
 
@@ -403,10 +404,27 @@ PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, con
 
 /* Lists the marks of the trees that store a database of this name. A valid file has at most one. */
 PyObject *tree_marks(Transaction *txn, PyObject *name);
+/* Sets a bit for each of those marks. Returns the library's code, and needs no GIL. */
+int tree_find_marks(nt_txn *txn, nt_bytes name, unsigned *found);
 PyObject *tree_create(Transaction *txn, PyObject *name);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
+bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count);
+
+/* names.c. The functions that return int are for a database with HIDES_NAMES. They return the library's code, and need
+ * no GIL. */
+
+/* Returns NT_NOT_FOUND for an entry that lists a database. */
+int names_filter(Transaction *txn, nt_bytes key, nt_bytes value);
+/* As nt_cursor_get, nt_put and nt_delete. */
+int names_skip(Transaction *txn, nt_cursor *handle, int operation, nt_bytes *key, nt_bytes *value);
+int names_put(Transaction *txn, nt_bytes key, nt_bytes value, uint32_t flags);
+int names_delete(Transaction *txn, nt_bytes key);
+/* Subtracts the records from the number of the main tree's entries. */
+int names_discount(Transaction *txn, uint64_t *entries);
+/* Deletes the record of a dropped database, unless the program has put a value of its own in that place. */
+bool names_unlist(Transaction *txn, const Database *db);
 
 /* readers.c */
 
@@ -426,6 +444,12 @@ typedef struct {
 } Entry;
 /* The operations that only a database with duplicates has, after those of nt_cursor_get. */
 enum { NEXT_DUP = NT_CURRENT + 1, PREV_DUP, NEXT_NODUP, PREV_NODUP, FIRST_DUP, LAST_DUP };
+
+/* nt_cursor_get for the entries that the cursor's database shows. */
+static inline int cursor_fetch(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *value) {
+  if (__builtin_expect(cursor->flags & HIDES_NAMES, 0)) return names_skip(cursor->txn, cursor->handle, operation, key, value);
+  return nt_cursor_get(cursor->handle, operation, key, value);
+}
 
 PyObject *cursor_open(Transaction *txn, PyObject *db);
 bool cursor_enter(Cursor *cursor);

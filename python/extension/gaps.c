@@ -15,16 +15,16 @@ static bool is_result(int code) { return code == NT_NOT_FOUND || succeeded(code)
 /* The cursor's key starts like those that were deleted from tree, but it may be longer or belong to another tree. */
 static bool open_gap(Cursor *cursor, nt_tree *tree) {
   uint64_t left;
-  int code = nt_cursor_get(cursor->handle, NT_CURRENT, NULL, NULL);
+  int code = cursor_fetch(cursor, NT_CURRENT, NULL, NULL);
   if (code != NT_NOT_FOUND) return succeeded(code);
-  if (!succeeded(nt_count(cursor->txn->handle, tree, &left))) return false;
+  if (!tree_count(cursor->txn, cursor->db, tree, &left)) return false;
   /* As in py-lmdb, a loop ends in either direction once the database is empty. No key precedes the empty one. */
   if (left == 0) {
     Py_CLEAR(cursor->deleted_key);
     cursor->last_key.size = 0;
   }
   if (!cursor->deleted_key && !(cursor->deleted_key = raw_copy(cursor->last_key))) return false;
-  code = nt_cursor_get(cursor->handle, NT_NEXT, &cursor->last_key, NULL);
+  code = cursor_fetch(cursor, NT_NEXT, &cursor->last_key, NULL);
   cursor->on_entry = code == NT_OK;
   if (!cursor->is_ahead) cursor->is_key_deleted = false;
   cursor->is_ahead = true;
@@ -43,9 +43,9 @@ bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *exce
 /* Whether an entry has been put between the deleted key and the handle, which ends up where it was. */
 static bool find_refill(Cursor *cursor, nt_bytes deleted, bool *found) {
   nt_bytes previous;
-  int code = nt_cursor_get(cursor->handle, NT_PREV, &previous, NULL);
+  int code = cursor_fetch(cursor, NT_PREV, &previous, NULL);
   *found = code == NT_OK && compare(previous, deleted) >= 0;
-  return is_result(code) && is_result(nt_cursor_get(cursor->handle, NT_NEXT, NULL, NULL));
+  return is_result(code) && is_result(cursor_fetch(cursor, NT_NEXT, NULL, NULL));
 }
 
 bool gap_leave(Cursor *cursor, int *operation) {
@@ -53,7 +53,7 @@ bool gap_leave(Cursor *cursor, int *operation) {
   bool was_ahead = cursor->is_ahead, is_refilled = false, succeeds = true;
   cursor->is_ahead = false;
   if (*operation == NT_PREV) {
-    int code = nt_cursor_get(cursor->handle, NT_SEEK, &deleted, NULL);
+    int code = cursor_fetch(cursor, NT_SEEK, &deleted, NULL);
     cursor->on_entry = code == NT_OK;
     succeeds = is_result(code);
   } else if (*operation == NT_CURRENT) {

@@ -25,6 +25,7 @@ HOT PyObject *record_find(Transaction *txn, Database *db, nt_tree *tree, nt_byte
   if (!integers_encode_key(txn, db, &key, integer, false)) return NULL;
   if (has_duplicates(db)) return decode_value(db, duplicates_get(txn, tree, key));
   int code = search(txn, tree, key, &value);
+  if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_filter(txn, key, value);
   if (code == NT_NOT_FOUND) Py_RETURN_NONE;
   return succeeded(code) ? raw_value(txn, value) : NULL;
 }
@@ -76,6 +77,7 @@ static int put_stored(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes va
 
 HOT APART static int put_with_flags(Transaction *txn, Database *db, nt_tree *tree, nt_bytes *key, nt_bytes value,
                                     uint32_t flags, Pair *pair) {
+  if (has_flag(db, HIDES_NAMES)) return names_put(txn, *key, value, flags & ~(uint32_t)NO_DUPDATA);
   if (!has_duplicates(db))
     return integers_encode_key(txn, db, key, pair->small, true) ? put_stored(txn, tree, *key, value, flags) : RAISED;
   unsigned char integers[2][INTEGER_MAX];
@@ -111,8 +113,8 @@ HOT PyObject *record_put(Transaction *txn, FASTCALL_PARAMETERS) {
   return code == RAISED ? NULL : PyBool_FromLong(code == NT_OK);
 }
 
-int record_remove(Transaction *txn, nt_tree *tree, nt_bytes key) {
-  int code = nt_delete(txn->handle, tree, key);
+int record_remove(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes key) {
+  int code = has_flag(db, HIDES_NAMES) ? names_delete(txn, key) : nt_delete(txn->handle, tree, key);
   return code == NT_NOT_FOUND || (edited(txn, code) && gaps_open(txn, tree, key, NULL)) ? code : RAISED;
 }
 
@@ -136,7 +138,7 @@ PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   unsigned char integer[INTEGER_MAX];
   if (!integers_encode_key(txn, db, &key, integer, false)) return NULL;
   int code = has_duplicates(db) ? delete_duplicates(txn, db, tree, key, buffer_bytes(&value))
-                                : record_remove(txn, tree, key);
+                                : record_remove(txn, db, tree, key);
   return code == RAISED ? NULL : PyBool_FromLong(code == NT_OK);
 }
 
@@ -153,11 +155,12 @@ PyObject *record_exchange(Transaction *txn, Database *db, nt_tree *tree, nt_byte
   if (has_duplicates(db)) return exchange_duplicates(txn, db, tree, key, value);
   nt_bytes found;
   int code = nt_get(txn->handle, tree, key, &found);
+  if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_filter(txn, key, found);
   if (code != NT_NOT_FOUND && !succeeded(code)) return NULL;
   OWNED previous = code == NT_OK ? raw_copy(found) : Py_NewRef(Py_None);
   if (!previous) return NULL;
   bool is_done = value ? edited(txn, nt_put(txn->handle, tree, key, buffer_bytes(value), 0))
-                       : record_remove(txn, tree, key) != RAISED;
+                       : record_remove(txn, db, tree, key) != RAISED;
   return is_done ? Py_NewRef(previous) : NULL;
 }
 

@@ -7,8 +7,7 @@
 static const nt_bytes marks[] = {{"", 0}, {"\0", 1}, {"\0k", 2}, {"\0kd", 3}, {"\0i", 2}, {"\0ki", 3}};
 enum { MARK_COUNT = sizeof marks / sizeof *marks, MARK_MAX = 3 };
 
-/* Bit i of *found says whether a tree has name and marks[i]. Returns the library's code, and needs no GIL. */
-static int find_marks(nt_txn *txn, nt_bytes name, unsigned *found) {
+int tree_find_marks(nt_txn *txn, nt_bytes name, unsigned *found) {
   *found = 0;
   char *joined = malloc(name.size + MARK_MAX);
   if (!joined) return NT_IO;
@@ -30,7 +29,7 @@ PyObject *tree_marks(Transaction *txn, PyObject *name) {
   unsigned found;
   OWNED list = PyList_New(0);
   if (!list || PyBytes_Size(name) < 0 || !transaction_enter(txn) ||
-      !succeeded(find_marks(txn->handle, object_bytes(name), &found)))
+      !succeeded(tree_find_marks(txn->handle, object_bytes(name), &found)))
     return NULL;
   for (int at = 0; at < MARK_COUNT; at++) {
     if (!(found >> at & 1)) continue;
@@ -58,16 +57,6 @@ PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {
   return Py_NewRef(list);
 }
 
-/* Deletes the key that list_database in _trees.py has put, unless it has a value of the program's own. */
-static bool unlist_database(Transaction *txn, const Database *db) {
-  static const unsigned char record[48] = {[40 ... 47] = 0xFF};
-  nt_bytes name = object_bytes(db->name), value;
-  name.size = strlen(name.data);
-  int code = nt_get(txn->handle, NULL, name, &value);
-  if (code != NT_OK) return code == NT_NOT_FOUND || succeeded(code);
-  return !are_equal(value, (nt_bytes){record, sizeof record}) || record_remove(txn, NULL, name) != RAISED;
-}
-
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "drop", 1, {"db", "delete"});
   Database *db = NULL;
@@ -84,7 +73,12 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);
   transaction_resume(txn, thread);
-  return edited(txn, code) && (!deletes || !tree || unlist_database(txn, db)) ? Py_NewRef(Py_None) : NULL;
+  return edited(txn, code) && (!deletes || !tree || names_unlist(txn, db)) ? Py_NewRef(Py_None) : NULL;
+}
+
+bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count) {
+  return succeeded(nt_count(txn->handle, tree, count)) &&
+         (!has_flag(db, HIDES_NAMES) || succeeded(names_discount(txn, count)));
 }
 
 /* Data loaders call stat() for the number of entries, which must not read the whole file. */
@@ -99,6 +93,7 @@ PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS) {
   nt_tree_stats stats = {.size = sizeof stats};
   PyThreadState *thread = transaction_suspend(txn, pages);
   int code = pages ? nt_tree_stat(txn->handle, tree, &stats) : nt_count(txn->handle, tree, &stats.entries);
+  if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_discount(txn, &stats.entries);
   transaction_resume(txn, thread);
   if (!succeeded(code)) return NULL;
   typedef unsigned long long Count;

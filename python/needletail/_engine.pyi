@@ -41,7 +41,7 @@ class BaseEnvironment:
 class _Database:
     def __new__(
         cls, env: Environment, name: bytes | None, dupsort: bool = False, dupfixed: bool = False, integerkey: bool = False,
-        integerdup: bool = False,
+        integerdup: bool = False, hides_names: bool = False,
     ) -> Self: ...
     def flags(self, txn: Transaction[Any] | None = None) -> dict[str, bool]: ...
 

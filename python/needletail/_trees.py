@@ -8,7 +8,7 @@ from ._files import LMDB_FILE
 
 # The engine's name for the main database.
 MAIN_TREE = b"default"
-# LMDB's record of an empty named database. python/extension/trees.c deletes it with the database.
+# LMDB's record of an empty named database. python/extension/names.c hides and deletes it.
 DATABASE_RECORD = bytes(40) + b"\xff" * 8
 
 # dupsort, integerkey and integerdup.
@@ -59,5 +59,7 @@ def open_named(txn: Transaction[Any], name: bytes, flags: Flags, dupfixed: bool,
         txn._create_tree(name + (mark := MARKS[flags]))
         if txn.env._new_name == LMDB_FILE:
             list_database(txn, name)
+    if name + mark == MAIN_TREE:
+        return _Database(txn.env, name, hides_names=txn.env._new_name == LMDB_FILE)
     dupsort, integerkey, integerdup = FLAGS[mark]
     return _Database(txn.env, name + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)

@@ -1,0 +1,80 @@
+/* The records that list the named databases in the main one, and how the database `default` hides them.
+ *
+ * Under `run`, a named database is also a key of the main tree. In LMDB `default` is a database like any other, but here
+ * it is that same tree. So its calls treat a record as absent. A row of its own may take a record's place. */
+#include "engine.h"
+
+/* DATABASE_RECORD of _trees.py. */
+static const unsigned char record_bytes[48] = {[40 ... 47] = 0xFF};
+static const nt_bytes record = {record_bytes, sizeof record_bytes};
+
+/* Returns NT_OK or NT_NOT_FOUND, unless the library fails. */
+static int find_database(Transaction *txn, nt_bytes name) {
+  unsigned marks;
+  if (memchr(name.data, 0, name.size) || are_equal(name, (nt_bytes){"default", 7})) return NT_NOT_FOUND;
+  int code = tree_find_marks(txn->handle, name, &marks);
+  return code == NT_INVALID || (code == NT_OK && !marks) ? NT_NOT_FOUND : code;
+}
+
+int names_filter(Transaction *txn, nt_bytes key, nt_bytes value) {
+  if (!are_equal(value, record)) return NT_OK;
+  int code = find_database(txn, key);
+  return code == NT_OK ? NT_NOT_FOUND : code == NT_NOT_FOUND ? NT_OK : code;
+}
+
+APART int names_skip(Transaction *txn, nt_cursor *handle, int operation, nt_bytes *key, nt_bytes *value) {
+  Entry unwanted;
+  if (!key) key = &unwanted.key;
+  if (!value) value = &unwanted.value;
+  int step = operation == NT_PREV || operation == NT_LAST ? NT_PREV : NT_NEXT, code;
+  for (; (code = nt_cursor_get(handle, operation, key, value)) == NT_OK; operation = step) {
+    code = names_filter(txn, *key, *value);
+    if (code != NT_NOT_FOUND || operation == NT_CURRENT) break;
+  }
+  return code;
+}
+
+int names_put(Transaction *txn, nt_bytes key, nt_bytes value, uint32_t flags) {
+  int code = nt_put(txn->handle, NULL, key, value, flags);
+  if (code != NT_EXISTS) return code;
+  /* The obstacle may be a record. */
+  nt_cursor *handle;
+  nt_bytes found = key;
+  if ((code = nt_cursor_open(txn->handle, NULL, &handle)) != NT_OK) return code;
+  code = names_skip(txn, handle, NT_SEEK, &found, NULL);
+  if (code == NT_OK) code = flags & NT_APPEND || are_equal(found, key) ? NT_EXISTS : NT_NOT_FOUND;
+  nt_cursor_close(handle);
+  return code == NT_NOT_FOUND ? nt_put(txn->handle, NULL, key, value, 0) : code;
+}
+
+int names_delete(Transaction *txn, nt_bytes key) {
+  nt_bytes value;
+  if (!txn->write) return NT_NOT_WRITABLE;
+  int code = find_database(txn, key);
+  if (code != NT_OK) return code == NT_NOT_FOUND ? nt_delete(txn->handle, NULL, key) : code;
+  if ((code = nt_get(txn->handle, NULL, key, &value)) != NT_OK) return code;
+  return are_equal(value, record) ? NT_NOT_FOUND : nt_put(txn->handle, NULL, key, record, 0);
+}
+
+int names_discount(Transaction *txn, uint64_t *entries) {
+  const nt_bytes *trees;
+  size_t count;
+  nt_bytes previous = NO_BYTES, value;
+  int code = nt_tree_names_bytes(txn->handle, &trees, &count);
+  for (size_t at = 0; code == NT_OK && at < count; at++) {
+    nt_bytes name = {trees[at].data, strnlen(trees[at].data, trees[at].size)};
+    if (are_equal(name, previous)) continue;
+    code = nt_get(txn->handle, NULL, previous = name, &value);
+    if (code == NT_OK && (code = names_filter(txn, name, value)) == NT_NOT_FOUND) --*entries;
+    if (code == NT_NOT_FOUND) code = NT_OK;
+  }
+  return code;
+}
+
+bool names_unlist(Transaction *txn, const Database *db) {
+  nt_bytes name = object_bytes(db->name), value;
+  name.size = strlen(name.data);
+  int code = nt_get(txn->handle, NULL, name, &value);
+  if (code != NT_OK) return code == NT_NOT_FOUND || succeeded(code);
+  return !are_equal(value, record) || record_remove(txn, NULL, NULL, name) != RAISED;
+}
