@@ -16,15 +16,18 @@ extension Update {
         throw TableError(.valueEncoding, table.name, [UInt8](key), error)
       }
       let tree = try tree(table.name)
-      try testOnce(keyType: Key.self, in: tree) { try checkStoredKeys(of: table) }
+      if mustTest(keyType: ObjectIdentifier(Key.self), in: tree) {
+        try checkStoredKeys(of: table, in: tree)
+        notePassed(keyType: ObjectIdentifier(Key.self), in: tree)
+      }
       try put(key.bytes, bytes, in: tree)
     }
   }
 
   /// Throws if neither the first nor the last stored key has the parts of `Key`. With keys of two types, the table could
   /// not be listed with either.
-  @inline(never) private func checkStoredKeys<Key, Value>(of table: Table<Key, Value>) throws {
-    guard var cursor = try slice(named: table.name)?.cursor() else { return }
+  @inline(never) private func checkStoredKeys<Key, Value>(of table: Table<Key, Value>, in tree: TreeName) throws {
+    var cursor = try entryCursor(in: tree)
     var rejection: TableError?
     for isLast in [false, true] {
       // Damage elsewhere in the table does not concern this put.

@@ -5,13 +5,6 @@ import Testing
 @testable import NeedletailBackend
 @testable import NeedletailSimulator
 
-extension KeyMemory {
-  fileprivate var longBytes: Int {
-    guard let long = header.pointee.long else { return 0 }
-    return sequence(first: long, next: { $0.pointee.outgrown }).reduce(0) { $0 + $1.pointee.capacity }
-  }
-}
-
 struct KeyPoolTests {
   private let database: Database
   private let longKey = String(repeating: "z", count: 2000)
@@ -70,13 +63,13 @@ struct KeyPoolTests {
   @Test func theEndOfATransactionFreesLongKeys() throws {
     var pool = KeyPool()
     defer { pool.abandon() }
-    let memory = pool.take(bytes: 64)
-    let first = try memory.longBuffer(bytes: 1000)
-    first.storeBytes(of: 7, toByteOffset: 992, as: Int.self)
-    for bytes in 1001...3000 { _ = try memory.longBuffer(bytes: bytes) }
-    memory.release()
-    #expect(first.load(fromByteOffset: 992, as: Int.self) == 7 && memory.longBytes == 1000 + 2000 + 4000)
+    var long = LongKeyBuffer()
+    let buffer = pool.take(bytes: 64, long: &long)
+    for bytes in 1000...3000 { _ = try long.room(bytes: bytes) }
+    pool.keep(buffer, long: long)
+    let kept = try #require(pool.state.pointee.first?.pointee.long.header)
+    #expect(sequence(first: kept) { $0.pointee.outgrown }.map(\.pointee.capacity) == [4000, 2000, 1000])
     pool.endTransaction()
-    #expect(memory.longBytes == 0)
+    #expect(pool.state.pointee.idle == 1 && pool.state.pointee.first?.pointee.long.header == nil)
   }
 }

@@ -14,8 +14,7 @@ public struct Entries: ~Copyable, ~Escapable {
 
   @_lifetime(copy tree) @inline(__always)
   fileprivate init(_ tree: Tree, reversed: Bool) {
-    scan = BoundedScan(tree.slice, reversed: reversed)
-    scan.keepKeys(in: tree.keyPool)
+    scan = BoundedScan(tree.slice, reversed: reversed, keyPool: tree.keyPool)
   }
 
   /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws

@@ -8,14 +8,14 @@
   /// The cursor is on an entry of the container that does not belong to this packed tree.
   private var isOutside = false
 
-  init(_ tree: TreeView, packedID: UInt32, isPacked: Bool) {
-    cursor = tree.cursor()
+  init(_ tree: TreeView, packedID: UInt32, isPacked: Bool, keyPool: KeyPool? = nil) {
+    cursor = Cursor(tree, keyPool: keyPool)
     self.packedID = packedID
     self.isPacked = isPacked
   }
 
-  init(_ tree: TreeView, _ place: TreePlace) {
-    self.init(tree, packedID: place.packedID, isPacked: place.packedID != 0)
+  init(_ tree: TreeView, _ place: TreePlace, keyPool: KeyPool? = nil) {
+    self.init(tree, packedID: place.packedID, isPacked: place.packedID != 0, keyPool: keyPool)
   }
 
   /// Makes this an unpositioned cursor of another tree or snapshot of the same database, without allocating.
@@ -37,7 +37,7 @@
   }
 
   /// Frees the copy of a long key, which may have megabytes.
-  package mutating func trim() { cursor.position.key.map(KeyMemory.init)?.freeLong() }
+  package mutating func trim() { cursor.longBuffer.free() }
 
   /// `next` (1) or `previous` (-1) and then `entry`, for a cursor that is on an entry. Returns nil, without moving, if
   /// that takes more than `LeafPosition`. The last key is invalid either way.

@@ -273,7 +273,7 @@ public struct Tree: ~Escapable {
   /// Returns an unpositioned cursor over the tree.
   @_lifetime(copy self)
   public func cursor() -> TreeCursor {
-    _overrideLifetime(TreeCursor(EntryCursor(view, place), keyPool: keyPool), copying: self)
+    _overrideLifetime(TreeCursor(EntryCursor(view, place, keyPool: keyPool)), copying: self)
   }
 }
 
@@ -282,10 +282,7 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   private var cursor: EntryCursor
 
   @_lifetime(immortal)
-  fileprivate init(_ cursor: consuming EntryCursor, keyPool: KeyPool) {
-    self.cursor = cursor
-    self.cursor.cursor.keyPool = keyPool
-  }
+  fileprivate init(_ cursor: consuming EntryCursor) { self.cursor = cursor }
 
   /// Whether the cursor is positioned on an entry.
   public var isValid: Bool { cursor.isValid }

@@ -162,11 +162,15 @@ extension Update {
     return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
   }
 
-  /// Calls `test` unless it has passed for this type and tree, or the update has deleted from the tree.
-  @inline(__always) package func testOnce(keyType: Any.Type, in tree: TreeName, _ test: () throws -> Void) throws {
-    guard batch.keyTypes.isDue(ObjectIdentifier(keyType), in: tree.place) else { return }
-    try test()
-    batch.keyTypes.notePassed(ObjectIdentifier(keyType), in: tree.place)
+  package func entryCursor(in tree: TreeName) throws(DatabaseError) -> EntryCursor { try batch.cursor(tree) }
+
+  /// False if the type has passed its test for this tree, or the update has deleted from the tree.
+  package func mustTest(keyType: ObjectIdentifier, in tree: TreeName) -> Bool {
+    batch.keyTypes.isDue(keyType, in: tree.place)
+  }
+
+  package func notePassed(keyType: ObjectIdentifier, in tree: TreeName) {
+    batch.keyTypes.notePassed(keyType, in: tree.place)
   }
 }
 

@@ -21,8 +21,11 @@ package struct BoundedScan: ~Copyable {
     direction = reversed ? -1 : 1
   }
 
-  /// Call it before `begin` if the scan's keys become views.
-  @inline(__always) mutating func keepKeys(in pool: KeyPool) { cursor.cursor.keyPool = pool }
+  /// For a scan whose keys become views.
+  @inline(__always) init(_ tree: TreeSlice, reversed: Bool, keyPool: KeyPool) {
+    cursor = EntryCursor(tree.view, packedID: tree.packedID, isPacked: tree.packedID != 0, keyPool: keyPool)
+    direction = reversed ? -1 : 1
+  }
 
   /// Selects the keys from `lower` (inclusive) to `upper` (exclusive, or nil for no bound).
   package mutating func begin(from lower: UnsafeRawBufferPointer, to upper: UnsafeRawBufferPointer?)

@@ -1,5 +1,7 @@
 // The key and the value at a cursor's position. All of these require `isValid`.
 
+import Glibc
+
 extension Cursor {
   /// The entry's value, in the page or in its overflow run. Inlined, because a call would copy the whole cursor.
   package var value: UnsafeRawBufferPointer {
@@ -44,8 +46,8 @@ extension Cursor {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let rest = try tree.source.splitLong(try tree.source.value(of: leaf, position.index), leaf).rest
     let first = tree.source.keyMax
-    // `stored` is in the key buffer, which therefore exists.
-    let buffer = try KeyMemory(buffer: position.key.unsafelyUnwrapped).longBuffer(bytes: first + rest.count)
+    if keyPool == nil { longBuffer.free() }
+    let buffer = try longBuffer.room(bytes: first + rest.count)
     buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: stored[..<first]))
     UnsafeMutableRawBufferPointer(rebasing: buffer[first...]).copyMemory(from: rest)
     return UnsafeRawBufferPointer(buffer)
@@ -96,7 +98,7 @@ extension Cursor {
   /// The prefix stays in the buffer while the leaf stays the same.
   @usableFromInline @inline(never) mutating func copyPrefix() {
     let bytes = tree.source.keyMax &+ LeafPosition.copyWidth
-    let buffer = position.key ?? (keyPool?.take(bytes: bytes) ?? KeyMemory(bytes: bytes)).buffer
+    let buffer = position.key ?? keyPool?.take(bytes: bytes, long: &longBuffer) ?? malloc(bytes).unsafelyUnwrapped
     (position.key, position.keyRest) = (buffer, buffer + leaf.prefixLength)
     position.prefixLength = leaf.prefixLength
     position.restMax = tree.source.keyMax &- leaf.prefixLength

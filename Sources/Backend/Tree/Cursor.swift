@@ -3,6 +3,7 @@
 
 import CDescent
 import CNeedletail
+import Glibc
 
 /// Valid while its reader is pinned, or in a batch until the next edit. It starts unpositioned.
 @usableFromInline package struct Cursor: ~Copyable {
@@ -25,21 +26,30 @@ import CNeedletail
   private(set) var scanDirection = 0
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
-  /// Provides the key's buffer if the cursor hands out views.
-  var keyPool: KeyPool?
+  var longBuffer = LongKeyBuffer()
+  /// Owns the key buffers if the cursor hands out views.
+  let keyPool: KeyPool?
   private var path: InlineArray<24, Step>
 
   @inline(__always) var leaf: LeafPage { LeafPage(position.page) }
 
-  init(_ tree: TreeView) {
+  init(_ tree: TreeView, keyPool: KeyPool? = nil) {
     self.tree = tree
+    self.keyPool = keyPool
     let nowhere = tree.source.base
     path = InlineArray(repeating: Step(page: nowhere, index: 0))
     position = LeafPosition(nowhere, count: 0, pageSize: tree.source.pageSize, key: nil)
     reset()
   }
 
-  deinit { position.key.map(KeyMemory.init)?.release() }
+  deinit {
+    // Without a buffer, the pool may be gone.
+    guard let buffer = position.key else { return }
+    if let keyPool { return keyPool.keep(buffer, long: longBuffer) }
+    var longBuffer = longBuffer
+    longBuffer.free()
+    free(buffer)
+  }
 
   /// Makes this an unpositioned cursor of another view of the same database. It keeps its key buffer.
   @inline(__always) mutating func reset(to view: UnsafePointer<TreeView>) {

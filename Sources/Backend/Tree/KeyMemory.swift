@@ -5,69 +5,47 @@
 
 import Glibc
 
-/// A trivial handle for a cursor's key buffer, and for its copy of a long key. Both buffers follow a header.
-struct KeyMemory {
+/// A trivial handle for a cursor's copy of a long key.
+struct LongKeyBuffer {
   struct Header {
-    /// Nil if the cursor owns the memory.
-    let pool: KeyPool?
-    var long: UnsafeMutablePointer<LongHeader>?
-    var nextIdle: KeyMemory?
-  }
-
-  struct LongHeader {
     let capacity: Int
     /// The smaller buffer that this one has replaced. An earlier cursor's view may point into it.
-    let outgrown: UnsafeMutablePointer<LongHeader>?
+    let outgrown: UnsafeMutablePointer<Header>?
   }
 
-  let header: UnsafeMutablePointer<Header>
+  private(set) var header: UnsafeMutablePointer<Header>?
 
-  var buffer: UnsafeMutableRawPointer { UnsafeMutableRawPointer(header + 1) }
-
-  init(buffer: UnsafeMutableRawPointer) { header = buffer.assumingMemoryBound(to: Header.self) - 1 }
-
-  init(bytes: Int, pool: KeyPool? = nil) {
-    header = malloc(MemoryLayout<Header>.stride &+ bytes).unsafelyUnwrapped.bindMemory(to: Header.self, capacity: 1)
-    header.initialize(to: Header(pool: pool))
-  }
-
-  /// Returns room for a long key. It replaces the previous one.
-  func longBuffer(bytes: Int) throws(DatabaseError) -> UnsafeMutableRawBufferPointer {
-    if header.pointee.pool == nil { freeLong() }
-    let outgrown = header.pointee.long
-    if let outgrown, bytes <= outgrown.pointee.capacity { return .init(start: outgrown + 1, count: bytes) }
+  /// Returns room for a key, in place of the previous one. It frees nothing.
+  mutating func room(bytes: Int) throws(DatabaseError) -> UnsafeMutableRawBufferPointer {
+    if let header, bytes <= header.pointee.capacity { return .init(start: header + 1, count: bytes) }
     // Doubling keeps the sum of the outgrown buffers below the new one's size.
-    let capacity = max(bytes, 2 * (outgrown?.pointee.capacity ?? 0))
-    let long = try Allocation.heap(MemoryLayout<LongHeader>.stride + capacity)
-      .initializeMemory(as: LongHeader.self, to: LongHeader(capacity: capacity, outgrown: outgrown))
-    header.pointee.long = long
-    return .init(start: long + 1, count: bytes)
+    let capacity = max(bytes, 2 * (header?.pointee.capacity ?? 0))
+    let larger = try Allocation.heap(MemoryLayout<Header>.stride + capacity)
+      .initializeMemory(as: Header.self, to: Header(capacity: capacity, outgrown: header))
+    header = larger
+    return .init(start: larger + 1, count: bytes)
   }
 
-  @inline(__always) func freeLong() {
-    while let long = header.pointee.long {
-      header.pointee.long = long.pointee.outgrown
-      Glibc.free(long)
+  @inline(__always) mutating func free() {
+    while let last = header {
+      header = last.pointee.outgrown
+      Glibc.free(last)
     }
-  }
-
-  /// Ends a cursor's use of the memory.
-  func release() {
-    if let pool = header.pointee.pool { pool.keep(self) } else { free() }
-  }
-
-  fileprivate func free() {
-    freeLong()
-    Glibc.free(header)
   }
 }
 
-/// The key memory of one reader's cursors and scans. A trivial handle, for one thread at a time.
+/// The key buffers of one reader's cursors and scans. A trivial handle, for one thread at a time.
 struct KeyPool {
+  /// Precedes each buffer, and is in use while the buffer is idle.
+  struct Header {
+    var next: UnsafeMutablePointer<Header>?
+    var long = LongKeyBuffer()
+  }
+
   struct State {
-    /// The idle memory, oldest first.
-    var first: KeyMemory?
-    var last: KeyMemory?
+    /// The idle buffers, oldest first.
+    var first: UnsafeMutablePointer<Header>?
+    var last: UnsafeMutablePointer<Header>?
     var idle = 0
     var lent = 0
     /// Whether the pool holds more than it should keep between transactions.
@@ -88,32 +66,24 @@ struct KeyPool {
     state.initialize(to: State())
   }
 
-  /// All calls must pass the same size.
-  func take(bytes: Int) -> KeyMemory {
+  /// Lends a key buffer, with the long one that belongs to it. All calls must pass the same size.
+  func take(bytes: Int, long: inout LongKeyBuffer) -> UnsafeMutableRawPointer {
     state.pointee.lent &+= 1
-    guard state.pointee.idle > Self.protectedCount, let memory = takeOldest() else {
-      return KeyMemory(bytes: bytes, pool: self)
+    guard state.pointee.idle > Self.protectedCount, let header = takeOldest() else {
+      return malloc(MemoryLayout<Header>.stride &+ bytes).unsafelyUnwrapped + MemoryLayout<Header>.stride
     }
-    return memory
+    long = header.pointee.long
+    return UnsafeMutableRawPointer(header + 1)
   }
 
-  private func takeOldest() -> KeyMemory? {
-    guard let memory = state.pointee.first else { return nil }
-    state.pointee.first = memory.header.pointee.nextIdle.take()
-    state.pointee.idle &-= 1
-    return memory
-  }
-
-  fileprivate func keep(_ memory: KeyMemory) {
-    if state.pointee.idle == 0 {
-      state.pointee.first = memory
-    } else {
-      state.pointee.last?.header.pointee.nextIdle = memory
-    }
-    state.pointee.last = memory
+  /// Takes back the result of `take`.
+  func keep(_ buffer: UnsafeMutableRawPointer, long: LongKeyBuffer) {
+    let header = (buffer - MemoryLayout<Header>.stride).initializeMemory(as: Header.self, to: Header(long: long))
+    if state.pointee.idle == 0 { state.pointee.first = header } else { state.pointee.last?.pointee.next = header }
+    state.pointee.last = header
     state.pointee.idle &+= 1
     state.pointee.lent &-= 1
-    if state.pointee.idle > Self.idleMax || memory.header.pointee.long != nil { state.pointee.hasExcess = true }
+    if state.pointee.idle > Self.idleMax || long.header != nil { state.pointee.hasExcess = true }
     if _slowPath(state.pointee.isAbandoned) { abandon() }
   }
 
@@ -122,26 +92,38 @@ struct KeyPool {
     if _slowPath(state.pointee.lent > 0 || state.pointee.hasExcess) { self = trimmed() }
   }
 
+  /// Frees the pool, as soon as no cursor has one of its buffers. No transaction may be open.
+  @inline(never) func abandon() {
+    freeIdle(keeping: 0)
+    state.pointee.isAbandoned = true
+    if state.pointee.lent == 0 { state.deallocate() }
+  }
+
   @inline(never) private func trimmed() -> KeyPool {
     // A variable of an outer scope can hold an unusable cursor for longer than the transaction, or even the reader.
     guard state.pointee.lent == 0 else {
       abandon()
       return KeyPool()
     }
-    while state.pointee.idle > Self.idleMax { takeOldest()?.free() }
-    var next = state.pointee.first
-    while let memory = next {
-      memory.freeLong()
-      next = memory.header.pointee.nextIdle
-    }
+    freeIdle(keeping: Self.idleMax)
     state.pointee.hasExcess = false
     return self
   }
 
-  /// Frees the pool, as soon as no cursor has any of its memory. No transaction may be open.
-  @inline(never) func abandon() {
-    while let memory = takeOldest() { memory.free() }
-    state.pointee.isAbandoned = true
-    if state.pointee.lent == 0 { state.deallocate() }
+  /// Also frees all long keys.
+  private func freeIdle(keeping count: Int) {
+    var next = state.pointee.first
+    while let header = next {
+      header.pointee.long.free()
+      next = header.pointee.next
+    }
+    while state.pointee.idle > count { free(takeOldest()) }
+  }
+
+  private func takeOldest() -> UnsafeMutablePointer<Header>? {
+    guard let header = state.pointee.first else { return nil }
+    state.pointee.first = header.pointee.next
+    state.pointee.idle &-= 1
+    return header
   }
 }

@@ -8,7 +8,7 @@
   key: UnsafeRawPointer, keyLength: Int, value: UnsafeRawPointer, valueLength: Int
 )
 
-/// Trivial. `key` is the buffer of the cursor's `KeyMemory`.
+/// Trivial. The cursor manages `key`.
 @usableFromInline struct LeafPosition {
   @usableFromInline var page: UnsafeRawPointer
   @usableFromInline var slots: UnsafePointer<UInt16>

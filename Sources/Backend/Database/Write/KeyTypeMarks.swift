@@ -10,22 +10,20 @@ struct KeyTypeMarks {
   private var packedMarks: [UInt32: UInt] = [:]
   private var isEmpty = true
 
-  private subscript(place: TreePlace) -> UInt {
-    @inline(__always) get { place.packedID == 0 ? marks[Int(place.id.raw)] : packedMarks[place.packedID] ?? 0 }
-    @inline(__always) set {
-      if place.packedID == 0 { marks[Int(place.id.raw)] = newValue } else { packedMarks[place.packedID] = newValue }
-      isEmpty = false
-    }
-  }
-
-  @inline(__always) func isDue(_ type: ObjectIdentifier, in place: TreePlace) -> Bool {
-    let mark = self[place]
+  /// It is mutating because Swift would otherwise copy all marks for the call.
+  @inline(__always) mutating func isDue(_ type: ObjectIdentifier, in place: TreePlace) -> Bool {
+    let mark = place.packedID == 0 ? marks[Int(place.id.raw)] : packedMarks[place.packedID]
     return mark != UInt(bitPattern: type) && mark != Self.deleted
   }
 
-  mutating func notePassed(_ type: ObjectIdentifier, in place: TreePlace) { self[place] = UInt(bitPattern: type) }
+  mutating func notePassed(_ type: ObjectIdentifier, in place: TreePlace) { set(UInt(bitPattern: type), place) }
 
-  @inline(__always) mutating func noteDeletion(in place: TreePlace) { self[place] = Self.deleted }
+  @inline(__always) mutating func noteDeletion(in place: TreePlace) { set(Self.deleted, place) }
+
+  @inline(__always) private mutating func set(_ mark: UInt, _ place: TreePlace) {
+    if place.packedID == 0 { marks[Int(place.id.raw)] = mark } else { packedMarks[place.packedID] = mark }
+    isEmpty = false
+  }
 
   @inline(__always) mutating func reset() { if !isEmpty { self = KeyTypeMarks() } }
 }
