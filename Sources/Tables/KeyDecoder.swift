@@ -14,9 +14,11 @@ public struct KeyDecoder: ~Copyable {
   @usableFromInline private(set) var terminatedPart: Int?
   /// In a second pass, where the last part begins.
   private let lastPart: Int?
+  /// For the test of a key type. An integer is seldom UTF-8, and that error would hide the parts that follow.
+  let acceptsAnyString: Bool
 
-  @usableFromInline init(_ bytes: UnsafeRawBufferPointer, lastPart: Int? = nil) {
-    (self.bytes, self.lastPart) = (bytes, lastPart)
+  @usableFromInline init(_ bytes: UnsafeRawBufferPointer, lastPart: Int? = nil, acceptsAnyString: Bool) {
+    (self.bytes, self.lastPart, self.acceptsAnyString) = (bytes, lastPart, acceptsAnyString)
   }
 
   /// Returns the key that a table stores as `bytes`. Throws if they are not an encoding of `type`.
@@ -24,8 +26,10 @@ public struct KeyDecoder: ~Copyable {
     try bytes.withUnsafeBytes { try decode($0) }
   }
 
-  @inlinable static func decode<Key: TableKey>(_ bytes: UnsafeRawBufferPointer) throws -> Key {
-    var decoder = KeyDecoder(bytes)
+  @inlinable static func decode<Key: TableKey>(_ bytes: UnsafeRawBufferPointer, acceptsAnyString: Bool = false) throws
+    -> Key
+  {
+    var decoder = KeyDecoder(bytes, acceptsAnyString: acceptsAnyString)
     var failure: (any Error)?
     do {
       let key = try Key(from: &decoder)
@@ -34,7 +38,7 @@ public struct KeyDecoder: ~Copyable {
       guard decoder.terminatedPart != nil else { throw error }
       failure = error
     }
-    var second = KeyDecoder(bytes, lastPart: decoder.terminatedPart)
+    var second = KeyDecoder(bytes, lastPart: decoder.terminatedPart, acceptsAnyString: acceptsAnyString)
     do { return try second.finish(try Key(from: &second)) } catch { throw failure ?? error }
   }
 

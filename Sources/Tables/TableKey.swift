@@ -73,7 +73,10 @@ extension String: TableKey {
   public func encode(to encoder: inout KeyEncoder) { withNameBytes { encoder.append(variable: $0) } }
 
   /// Reads a string. Throws unless it is valid UTF-8.
-  public init(from decoder: inout KeyDecoder) throws { self = try decoder.takeVariable { try String(storedUTF8: $0) } }
+  public init(from decoder: inout KeyDecoder) throws {
+    let acceptsAny = decoder.acceptsAnyString
+    self = try decoder.takeVariable { acceptsAny ? String(decoding: $0, as: UTF8.self) : try String(storedUTF8: $0) }
+  }
 }
 
 extension [UInt8]: TableKey {

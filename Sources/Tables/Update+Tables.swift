@@ -33,7 +33,7 @@ extension Update {
       // Damage elsewhere in the table does not concern this put.
       guard (try? isLast ? cursor.last() : cursor.first()) == true, let stored = try? cursor.key else { return }
       do {
-        _ = try KeyDecoder.decode(stored) as Key
+        _ = try KeyDecoder.decode(stored, acceptsAnyString: true) as Key
         return
       } catch let error as WrongParts {
         rejection = TableError(rejecting: Key.self, table.name, [UInt8](stored), error)

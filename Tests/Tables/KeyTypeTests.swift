@@ -46,7 +46,7 @@ struct KeyTypeTests {
       rejection { try put(Int32(2), in: "numbers") }, rejection { try put(Pair(Int64(1), Int8(1)), in: "numbers") },
       rejection { try put(Pair("anna", 1), in: "names") }, rejection { try put(Int64(1), in: "names") },
       rejection { try put(Pair("anna", Int64(1)), in: "pairs") },
-      rejection { try put(Pair("anna", Int16(1)), in: "pairs") },
+      rejection { try put(Pair("anna", Int16(1)), in: "pairs") }, rejection { try put(Pair("anna", 1), in: "numbers") },
     ]
     #expect(errors.allSatisfy { $0?.kind == .keyDecoding })
   }
