@@ -18,7 +18,7 @@ package final class AtomicFile {
     self.path = path
     self.calls = calls
     temporaryPath = path + ".part"
-    descriptor = calls.open(temporaryPath, O_RDWR | O_CLOEXEC | O_CREAT | (resuming ? 0 : O_TRUNC))
+    descriptor = calls.open(temporaryPath, O_RDWR | O_CLOEXEC | O_CREAT | O_NOFOLLOW | (resuming ? 0 : O_TRUNC))
     guard descriptor >= 0 else {
       // `deinit` still runs, and would remove a partial file that could be resumed.
       isOpen = false
@@ -35,8 +35,8 @@ package final class AtomicFile {
     try checkReplaceable(path)
     let part = path + ".part"
     var status = stat()
-    // Writes follow a link, and would fill a pipe or overwrite a device.
-    guard stat(part, &status) != 0 || status.st_mode & S_IFMT == S_IFREG else { throw .exists(path: part) }
+    // Writes would overwrite a link's target or a device, or fill a pipe.
+    guard lstat(part, &status) != 0 || status.st_mode & S_IFMT == S_IFREG else { throw .exists(path: part) }
     try checkReplaceable(part)
   }
 
@@ -51,8 +51,11 @@ package final class AtomicFile {
 
   /// The message for a failed save. Other files are replaced, so `exists` alone would not explain the failure.
   package static func message(for error: SnapshotError) -> String {
-    guard case .exists(let path) = error, (try? DatabaseSignature.isDatabase(path)) == true else { return "\(error)" }
-    return "\(path) already exists and is a database, which a snapshot never replaces: choose another path, or move it"
+    switch error {
+    case .exists(let path) where (try? DatabaseSignature.isDatabase(path)) == true, .database(.inUse(let path)):
+      "\(path) already exists and is a database, or a part of one, which a snapshot never replaces: choose another path"
+    default: "\(error)"
+    }
   }
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {

@@ -1,4 +1,5 @@
-// Recognizes Needletail's and LMDB's database files by their magic numbers, so that no snapshot replaces one.
+// Recognizes Needletail's and LMDB's database files, and a server's log, by their magic numbers. No snapshot
+// replaces them.
 
 import Glibc
 
@@ -24,7 +25,7 @@ enum DatabaseSignature {
       }
       // A snapshot's values can look like a meta page.
       if offset == 0, isSnapshot(start) { return false }
-      if isMetaPage(start) { return true }
+      if isMetaPage(start) || offset == 0 && start.dropFirst(4).starts(with: "NTLG".utf8) { return true }
     }
     return false
   }

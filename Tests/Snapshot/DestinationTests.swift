@@ -55,6 +55,18 @@ final class DestinationTests {
     try expectRefusal(for: output + suffix)
   }
 
+  @Test func aBackupWritesThroughNoLink() throws {
+    try write([1, 2, 3], directory.file("other"))
+    try #require(symlink("other", output + ".part") == 0)
+    #expect(throws: SnapshotError.exists(path: output + ".part")) { try self.source.backup(to: self.output) }
+    #expect(try read(directory.file("other")) == [1, 2, 3])
+  }
+
+  @Test func aBackupReplacesNoSegmentOfALog() throws {
+    try write(zeros(4) + Array("NTLG".utf8) + zeros(4088), output)
+    try expectRefusal(for: output)
+  }
+
   @Test(arguments: [512, 4096, 8192, 16384, 32768, 65536])
   func aBackupReplacesNoDatabaseWhoseFirstMetaPageIsDestroyed(pageSize: Int) throws {
     try createDatabase(output, pageSize: pageSize)
