@@ -14,7 +14,9 @@ extension DatabaseCommand {
     let start = start(of: shared)
     guard let first = status(of: own), first.st_size > 0 else {
       guard ForeignFormat.isLMDB(start: start) else { return shared }
-      throw .failed("\(shared) is an LMDB database. Load it with: mdb_dump \(path) | needletail db import FILE")
+      throw .failed(
+        "\(shared) is an LMDB database. Load it with: mdb_dump \(path) | needletail db import FILE "
+          + "(for named databases, add -a to mdb_dump)")
     }
     guard start.starts(with: "NEEDLETL".utf8), (first.st_dev, first.st_ino) != (second.st_dev, second.st_ino) else {
       return own
