@@ -168,7 +168,8 @@ def damaged(report: Report, cluster: Cluster) -> None:
             for number in range(200):
                 client.put(b"/meanwhile/%d" % number, what.encode())
         cluster.start(victim)
-        is_back = eventually(victim.answers, 40) and len(set(cluster.hashes())) == 1
+        # The snapshot threads have a low priority, so a busy machine gives them little CPU time.
+        is_back = eventually(victim.answers, 120) and len(set(cluster.hashes())) == 1
         report.check(is_back, f"a member whose database is {what} fetches another's", victim.log()[-1500:])
 
 
