@@ -49,10 +49,11 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   // The fields below belong to the thread.
   var streams = WatchStreamTable()
   var counts = WatcherCounts()
-  var synced = SyncedWatchers()
+  /// Every event reads this and `budget`, and each check of exclusivity would cost it 100 instructions.
+  @exclusivity(unchecked) var synced = SyncedWatchers()
   var catchUp = CatchUpScheduler()
   var progress: WatchProgress
-  var budget: WatchBudget
+  @exclusivity(unchecked) var budget: WatchBudget
   var authorizer: WatchAuthorizer
   private var outbox: WatchOutbox
   /// Whether changes are captured, and `through` and the ring are valid. False while there are no watchers.
