@@ -111,10 +111,13 @@ import Testing
       try FileManager.default.copyItem(atPath: filled, toPath: copy)
       let server = try RunningServer(kind, directory: copy) { $0.inlineResponseLimit = limit }
       defer { server.stop() }
-      // A single member serves reads before it has elected itself. Those responses carry the previous term.
-      try #require(eventually { server.node.status.leader.load(ordering: .acquiring) != 0 })
       let socket = try greeted(server)
-      let revision = try body(socket, RangeRequest(.key([1]))).withUnsafeBytes { try RangeResponse($0) }.header.revision
+      func header() throws -> ResponseHeader {
+        try body(socket, RangeRequest(.key([1]))).withUnsafeBytes { try RangeResponse($0) }.header
+      }
+      // A single member serves reads before it has applied its new term's first entry. Those carry the previous term.
+      try #require(eventually { (try? header().raftTerm) == 2 })
+      let revision = try header().revision
       #expect(revision == Int64(LargeRangeTests.count / 100 + 3))
       responses.append(try requests(revision).map { try body(socket, $0) })
       #expect(server.hasReaders(0), "all readers are given back")
