@@ -307,7 +307,10 @@ let package = Package(
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
     tests(
-      "Bench", dependencies: ["BenchDrivers", "BenchReports", "needletail-bench", "NeedletailThreads", "TestSupport"]),
+      "Bench",
+      dependencies: [
+        "BenchDrivers", "BenchReports", "CNeedletail", "needletail-bench", "NeedletailThreads", "TestSupport",
+      ]),
     tests(
       "needletail",
       dependencies: [

@@ -1,4 +1,5 @@
 import ArgumentParser
+import BenchDrivers
 import BenchReports
 import Glibc
 import NeedletailCommit
@@ -15,7 +16,11 @@ struct Bench: ParsableCommand {
 
   static func main() {
     raiseOpenFileLimit()
-    main(MatrixFlags.withSwitchValues(Array(CommandLine.arguments.dropFirst())))
+    do {
+      let arguments = try RewrittenArguments(Array(CommandLine.arguments.dropFirst()))
+      for warning in arguments.warnings { printToStderr("warning: " + warning) }
+      main(arguments.words)
+    } catch { exit(withError: ValidationError("\(error)")) }
   }
 
   /// The usual soft limit of 1,024 is below the connections that a load may have. Servers inherit the new limit.

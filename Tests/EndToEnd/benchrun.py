@@ -70,8 +70,10 @@ class Bench:
     @staticmethod
     def short(flags: str) -> str:
         """Flags in `flags` override the defaults here."""
-        workload = "" if "--data-file" in flags or "--workload-file" in flags else "--n 50 --tests get"
-        return f"server --reps 1 --seconds 0.05 --loads 2x2 {workload} {flags}"
+        workload = {} if "--data-file" in flags or "--workload-file" in flags else {"--n": "50", "--tests": "get"}
+        defaults = {"--reps": "1", "--seconds": "0.05", "--loads": "2x2"} | workload
+        given = {word.partition("=")[0] for word in shlex.split(flags)}
+        return " ".join(["server", *(f"{name} {value}" for name, value in defaults.items() if name not in given), flags])
 
     def server(self, flags: str, status: int = 0, **variables: str) -> Run:
         return self.measure(self.short(flags), status, **variables)

@@ -385,7 +385,6 @@ SEARCH = "test: get\nask: {within: 1ms}"
     (ENGINE | {"load": "beside: [{test: put, rate: 1}]"}, "beside"),
     ({"load": "restart: yes", "configuration": "TARGET"}, "cannot be restarted"),
     ({"load": "loop: open", "top": "ask: {within: 5}"}, "a latency with its unit"),
-    ({"load": "loop: open, rates: 1k", "top": SEARCH}, "'within' searches for a rate"),
     ({"top": SEARCH}, "'within' searches for a rate"),
     (ENGINE | {"top": SEARCH}, "'within' searches for a rate"),
     ({"load": "loop: open, restart: yes", "top": SEARCH}, "'within' cannot be combined"),

@@ -2,8 +2,14 @@
 
 package protocol MeasuredServer: AnyObject {
   var setup: Setup<ServerName> { get }
-  /// The endpoints to use now, with a fresh token.
-  func access() throws -> ServerAccess
+  /// The endpoints to use now, with a fresh token. `endpoint` replaces the configuration's own.
+  func access(through endpoint: MemberChoice?) throws -> ServerAccess
+  /// Establishes the configuration's topology, if it has one.
+  func prepare(repetition: Int) throws
+  /// Equal values show that the leader which `prepare` chose has led without a break.
+  var tenure: Int? { get }
+  /// What the network did since the last call. Nil without a topology.
+  func takeNetwork() -> NetworkResult?
   /// A description of the server's settings, recorded with each result.
   var configuration: String { get }
   /// The CPU time of all the server's threads so far. Nil if it is unknown.
@@ -28,6 +34,7 @@ package protocol MeasuredServer: AnyObject {
 extension MeasuredServer {
   package var name: ServerName { setup.base }
   package var label: String { setup.label }
+  package func access() throws -> ServerAccess { try access(through: nil) }
 }
 
 /// A target: a server that is already running, possibly on another machine. Unchecked Sendable: it is immutable.
@@ -43,7 +50,10 @@ package final class RunningServer: MeasuredServer, @unchecked Sendable {
       isSerializable: setup.server.reads == .serializable, user: setup.server.user)
   }
 
-  package func access() throws -> ServerAccess { try anonymous.authenticated() }
+  package func access(through endpoint: MemberChoice?) throws -> ServerAccess { try anonymous.authenticated() }
+  package func prepare(repetition: Int) {}
+  package var tenure: Int? { nil }
+  package func takeNetwork() -> NetworkResult? { nil }
   package var configuration: String { "not started by this program" }
   package func cpuTime() -> UInt64? { nil }
   package func upstreamCPUTime() -> UInt64? { nil }

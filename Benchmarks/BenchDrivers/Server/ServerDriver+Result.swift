@@ -16,6 +16,8 @@ extension ServerDriver {
     package var restart_ns: UInt64?
     /// Set with a cold cache or a memory limit. It includes the reads of a cold start, but not those of a warm-up.
     package var diskBytesRead: Int?
+    /// Nil without a topology.
+    package var network: NetworkResult?
     /// Nil if pauses were not measured.
     package var pauses: [Pause]?
     /// Nil for a target.

@@ -2,6 +2,8 @@
 import Foundation
 
 package final class ServerDriver {
+  private static let attemptsMax = 3
+
   package let records: UInt64
   /// Nil with `--no-pause-detection`.
   private let monitor: PauseMonitor?
@@ -46,11 +48,33 @@ package final class ServerDriver {
     }
   }
 
-  /// Measures one load. Its writer, if it has one, puts random records over a separate connection.
-  package func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> ServerMeasurement {
+  /// Measures one load. In a topology, a measurement during which the leader changed is rejected and taken again.
+  package func measure(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64, repetition: Int = 1) throws
+    -> ServerMeasurement
+  {
     try Self.requireBuffers(for: load.shape, keysPerRequest: load.workload.keysPerRequest)
-    // Restart on the main thread: a server is killed when the thread that started it exits.
-    let restart_ns = load.isCold || load.restarts ? try server.restart(evicts: load.isCold) : nil
+    let keepsLeader = server.setup.server.topology.isPlaced && !load.events.contains { $0.kind == .killLeader }
+    for _ in 0..<Self.attemptsMax {
+      // Restart on the main thread: a server is killed when the thread that started it exits.
+      let restart_ns = load.isCold || load.restarts ? try server.restart(evicts: load.isCold) : nil
+      try guarded(server, load.testName) { try server.prepare(repetition: repetition) }
+      let tenure = server.tenure
+      // An election can also make requests fail.
+      let outcome = Result { try measureOnce(server, load, seed: seed) }
+      if !keepsLeader || tenure != nil && tenure == server.tenure {
+        var measurement = try outcome.get()
+        measurement.restart_ns = restart_ns
+        return measurement
+      }
+      printToStderr("\(server.label): the leader changed during a measurement, which is rejected")
+    }
+    throw BenchError(
+      "\(server.label), \(load.name): the leader changed in each of \(Self.attemptsMax) attempts. Lower the load, or raise "
+        + "--election-timeout in the configuration's flags. The log ends with:\n\(server.logTail)")
+  }
+
+  /// The load's writer, if it has one, puts random records over a separate connection.
+  private func measureOnce(_ server: any MeasuredServer, _ load: ServerLoad, seed: UInt64) throws -> ServerMeasurement {
     Record.checksOnlyLength = server.name == .floor
     let isOver = Signal()
     let parts = try onThreads(load.withWriter ? 2 : 1) { [self] thread -> ServerMeasurement in
@@ -71,7 +95,6 @@ package final class ServerDriver {
     }
     if !load.events.isEmpty { try server.recover() }
     var measurement = parts[0]
-    measurement.restart_ns = restart_ns
     guard load.withWriter else { return measurement }
     measurement.written = parts[1].result.requests
     measurement.result.reachedWriteLimit = measurement.result.reachedWriteLimit || parts[1].result.reachedWriteLimit
@@ -111,7 +134,9 @@ package final class ServerDriver {
     let resources = server.monitorResources()
     let before = Usage(server: try server.cpuTime())
     let upstream = try server.upstreamCPUTime()
+    _ = server.takeNetwork()
     var (measurement, pauses) = try monitor?.watch { try body(resources) } ?? (body(resources), nil)
+    measurement.network = server.takeNetwork()
     if let upstream { measurement.upstream_ns = try server.upstreamCPUTime().map { $0 - min($0, upstream) } }
     measurement.usage = Usage(server: try server.cpuTime()).since(before)
     (measurement.pauses, measurement.resources) = (pauses, resources.map { ($0.total, $0.samples) })
@@ -198,8 +223,9 @@ package final class ServerDriver {
     for (number, background) in load.activeBackground.enumerated() {
       let shape = BackgroundLoad.shape
       let source = OperationSource(background.workload, loaded, popularity, thread: threads + number, of: 1, seed: seed)
+      let own = try background.endpoint.map(server.access(through:)) ?? access
       let client = try LoadClient<Wire>(
-        access, connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate)
+        own, connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate)
       clients.append(ClientThread(client: client, rate: background.rate, waiting: .sleeping, drains: true))
     }
     return (clients, readers)

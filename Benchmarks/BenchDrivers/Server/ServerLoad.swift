@@ -26,6 +26,8 @@ package struct ServerLoad {
   package var background: [BackgroundLoad] = []
   /// If set, the load is a capacity search, or one step of it if `rate` is set too.
   package var latencyLimit: LatencyLimit?
+  /// What the report judges the latencies at a fixed rate by. It does not change the measurement.
+  package var goal: LatencyLimit?
   package var clientThreads = 1
   /// The server is restarted before each measurement.
   package var restarts = false
@@ -44,15 +46,17 @@ package struct ServerLoad {
   package init(
     workload: ServerWorkload, shape: LoadShape, rate: Double? = nil, repetitions: Int, seconds: Double,
     withWriter: Bool = false, background: [BackgroundLoad] = [], latencyLimit: LatencyLimit? = nil,
+    goal: LatencyLimit? = nil,
     clientThreads: Int = 1, restarts: Bool = false, isCold: Bool = false, interval: Double? = nil,
     events: [ServerEvent] = [], without: Set<String> = [], isAutoRate: Bool = false
   ) {
     (
       self.workload, self.shape, self.rate, self.repetitions, self.seconds, self.withWriter, self.background,
-      self.latencyLimit, self.clientThreads, self.restarts, self.isCold, self.interval, self.events, self.without,
+      self.latencyLimit, self.goal, self.clientThreads, self.restarts, self.isCold, self.interval, self.events,
+      self.without,
       self.isAutoRate
     ) = (
-      workload, shape, rate, repetitions, seconds, withWriter, background, latencyLimit, clientThreads, restarts,
+      workload, shape, rate, repetitions, seconds, withWriter, background, latencyLimit, goal, clientThreads, restarts,
       isCold, interval, events, without, isAutoRate
     )
   }

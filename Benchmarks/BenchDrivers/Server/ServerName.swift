@@ -53,10 +53,6 @@ package enum ServerName: String, CaseIterable {
 }
 
 package struct ServerOptions: Sendable {
-  package enum Endpoint: String, CaseIterable {
-    case leader, follower, all
-  }
-
   package enum Reads: String, CaseIterable {
     case linearizable, serializable
   }
@@ -65,10 +61,10 @@ package struct ServerOptions: Sendable {
     case tcp, unix
   }
 
-  package var members = 1
+  package var topology = Topology()
   /// The Needletail read replicas between the clients and the members.
   package var replicas = 0
-  package var endpoint = Endpoint.leader
+  package var endpoint = MemberChoice.leader
   package var reads = Reads.linearizable
   /// How the measured clients connect.
   package var socket = Socket.tcp
@@ -85,6 +81,7 @@ package struct ServerOptions: Sendable {
   package var skipsVerification = false
   package var maxWriteBytes: Int?
 
+  package var members: Int { topology.members }
   package var isTarget: Bool { !target.isEmpty }
 
   /// The certificate of a server that the benchmark has started is not verified.
@@ -120,7 +117,7 @@ extension Setup<ServerName> {
     if let program { parts.append("program \(program)") }
     if let directory { parts.append("dir \(directory)") }
     if !wrapper.isEmpty { parts.append("under " + wrapper.joined(separator: " ")) }
-    if server.members > 1 { parts.append("\(server.members) members, endpoint \(server.endpoint)") }
+    if server.members > 1 { parts.append("\(server.topology.summary), endpoint \(server.endpoint)") }
     if server.replicas > 0 { parts.append(counted("\(server.replicas)", "replica")) }
     if base.isEtcdCompatible { parts.append("\(server.reads) reads") }
     if server.socket == .unix { parts.append("Unix socket") }

@@ -147,7 +147,16 @@ package final class ServerProcess {
     return (try? access.page("/health"))?.contains("\"health\":\"true\"") == true
   }
 
-  var isLeader: Bool { isRunning && (try? access.page("/metrics"))?.contains("etcd_server_is_leader 1") == true }
+  var isLeader: Bool { tenure != nil }
+
+  /// The number of leaders that this member has seen, if it is the leader now.
+  var tenure: Int? {
+    guard isRunning, let page = try? access.page("/metrics"), page.contains("etcd_server_is_leader 1") else {
+      return nil
+    }
+    let name = "\netcd_server_leader_changes_seen_total "
+    return page.range(of: name).flatMap { Int(page[$0.upperBound...].prefix(while: \.isNumber)) } ?? 0
+  }
 
   /// The server's warnings that name one of the configuration's flags, such as one that it ignores.
   package var flagWarnings: [String] {

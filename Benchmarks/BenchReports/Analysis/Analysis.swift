@@ -22,6 +22,7 @@ package struct Analysis {
   let figures: [Metric]
   /// The warnings that apply to all results.
   package private(set) var warnings: [String] = []
+  private(set) var goals: [Goal] = []
   private let byLoad: [Load: (loadResults: LoadResults, rankings: [Metric: Ranking])]
 
   package init(_ results: Results, percentiles requested: [Metric] = []) {
@@ -47,6 +48,7 @@ package struct Analysis {
       uniqueKeysWithValues: zip(resultsByLoad, found).map { loadResults, rankings in
         (loadResults.load, (loadResults, Dictionary(uniqueKeysWithValues: rankings.map { ($0.figure, $0) })))
       })
+    goals = measurements.flatMap(Goal.all)
     warnings = findings + generalWarnings
   }
 

@@ -45,6 +45,11 @@ struct ConfigurationResults {
     return series
   }
 
+  /// Unlike `series`, also a percentile of too few requests. Whoever shows one must show their number too.
+  func shownValue(_ figure: Metric) -> Double? {
+    series(figure)?.value ?? figure.slower.flatMap { latencies?.value(slower: $0, of: Array(lines.indices)) }
+  }
+
   private func searches(limitedBy limiter: CapacitySearch.Limiter) -> Int {
     lines.count { $0.fields.text("limited_by") == limiter.rawValue }
   }
@@ -115,7 +120,21 @@ struct ConfigurationResults {
   /// Caveats about the results, such as `client-bound` or `3 errors`.
   var caveats: [String] {
     (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
-      + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats
+      + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats + relayCaveats
+  }
+
+  /// The longest round trip between the members, in nanoseconds. Nil without a delay.
+  var roundTrip: Double? { lines.first?.fields.number("rtt_ns").flatMap { (1...1e18).contains($0) ? $0 : nil } }
+
+  /// A latency in round trips, with two decimals. Nil without a delay.
+  func roundTrips(_ latency: Double?) -> Double? {
+    guard let latency, let roundTrip else { return nil }
+    return (latency / roundTrip * 100).rounded() / 100
+  }
+
+  var relayCaveats: [String] {
+    let late = lines.count { $0.fields.flag("relay_late") == true }
+    return late > 0 ? ["relay late" + share(late)] : []
   }
 
   /// Caveats for a background load that missed its rate, and for searches that the server did not limit.

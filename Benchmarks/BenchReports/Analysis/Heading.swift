@@ -53,7 +53,9 @@ extension ResultLine {
       isGenerated ? "shape " + load["shape"] : "",
       load.phrase("key_bytes"),
       load.phrase("value_bytes") + (load["data"] == "file" || fields["value_sizes"] != nil ? " on average" : ""),
-      load.phrase("value_sizes"), condition("prefix") { "prefix " + $0 },
+      load.phrase("value_sizes"),
+      condition("prefix") { "prefix " + $0 }
+        ?? (fields["existing_prefix"] as? String).map { $0.isEmpty ? "" : "prefix " + $0 },
     ]
     let ofLoad: [String?] = [
       load["threads"].isEmpty ? "" : counted(load["threads"], load["suite"] == "engine" ? "thread" : "client"),
@@ -76,7 +78,9 @@ extension ResultLine {
     let memory = fields.number("memory").map { Metric.memory.text($0) + " of memory" }
     let isDurable = fields["engine"] != nil && fields.text("config").contains("durable writes")
     let all: [String?] = [
-      phrase("target", unless: "") { "target " + $0 }, phrase("members", unless: "1") { counted($0, "member") },
+      phrase("target", unless: "") { "target " + $0 },
+      phrase(fields["sites"] == nil ? "members" : "sites", unless: "1") { counted($0, "member") },
+      networkPhrases[0], networkPhrases[1],
       phrase("replicas", unless: "0") { counted($0, "replica") },
       phrase("endpoint", unless: "leader") { "endpoint " + $0 }, phrase("socket", unless: "tcp") { _ in "Unix socket" },
       fields["reads"] == nil ? nil : phrase("reads", unless: "linearizable") { $0 + " reads" },
@@ -90,7 +94,7 @@ extension ResultLine {
 
 extension Sequence<String> {
   /// The texts in their order, without empty and repeated ones.
-  var distinct: [String] {
+  package var distinct: [String] {
     var seen: Set = [""]
     return filter { seen.insert($0).inserted }
   }

@@ -69,13 +69,21 @@ extension ResultLine {
     self.init(run: run, fields: withImpliedAxes(fields), text: text, pauses: PauseExposure(fields))
   }
 
+  /// The delay and the leader's site. Each is empty if the cluster has none.
+  var networkPhrases: [String] {
+    [("rtt", "rtt "), ("leader", "leader in site ")].map { fields[$0] == nil ? "" : $1 + fields.text($0) }
+  }
+
   /// The axes of a server's configuration other than `reads`.
   var axes: [String] {
     guard fields["server"] != nil else { return [] }
     let memory = fields.number("memory").map { readable($0) + "B of memory" }
     let replicas = hasReplicas ? counted(fields.text("replicas"), "replica") : nil
     let switches = ["tls", "auth"].filter { fields.flag($0) == true }
-    return [counted(fields.text("members"), "member"), "endpoint " + fields.text("endpoint")] + switches
+    let members = fields.text(fields["sites"] == nil ? "members" : "sites")
+    return [counted(members, "member")] + networkPhrases.filter { !$0.isEmpty } + [
+      "endpoint " + fields.text("endpoint")
+    ] + switches
       + [replicas, memory, fields.text("socket") == "unix" ? "Unix socket" : nil].compactMap { $0 }
   }
 }

@@ -25,7 +25,7 @@ extension Analysis {
       }
     }
     let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).distinct
-    return (lines + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
+    return (lines + goalsText + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
   }
 
   /// The rankings that decide a load. At a fixed rate the throughput is an input, so the latency decides.
@@ -50,12 +50,13 @@ extension Analysis {
   private func row(_ results: ConfigurationResults, _ load: Load, _ ranking: Ranking?) -> ResultTable.Row {
     let isSize = ranking?.figure == .size
     func value(_ metric: Metric) -> Double? {
-      guard isSize == (metric == .size) else { return nil }
-      // A percentile of too few requests is shown with their number.
-      return results.series(metric)?.value
-        ?? metric.slower.flatMap { results.latencies?.value(slower: $0, of: Array(results.lines.indices)) }
+      isSize == (metric == .size) ? results.shownValue(metric) : nil
     }
     func cell(_ key: String, _ metric: Metric) -> ResultTable.Cell { .number(key, value(metric), metric.text) }
+    let puts = hasRoundTrips && !isSize ? backgroundPuts(load, results.label)?.shownValue(.p50) : nil
+    func trips(_ key: String, _ latency: Double?) -> ResultTable.Cell {
+      .number(key, results.roundTrips(latency), twoDecimals)
+    }
     let compared = ranking.flatMap {
       rows($0).first { $0.contains { $0.key == "configuration" && $0.shown == results.label } }
     }
@@ -70,7 +71,9 @@ extension Analysis {
     let sampled = results.isSampled && value(.p50) != nil ? ["sampled latencies"] : []
     return [
       .text("configuration", results.label), cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
-      cell("p99", .p99), cell("read/op", .diskReads), cell("server CPU", .cpu),
+      trips("p50 RTTs", value(.p50)), cell("p99", .p99), trips("p99 RTTs", value(.p99)),
+      .number("put p50", puts, Metric.p50.text), trips("put RTTs", puts), cell("read/op", .diskReads),
+      cell("server CPU", .cpu),
       .number("upstream CPU", results.lines[0].hasReplicas ? value(.upstreamCPU) : nil, Metric.cpu.text),
       .number("ns per transaction", transaction) { JSONLine.figure($0.rounded()) }, cell("size", .size),
       ResultTable.Cell(key: "ratio", shown: shown("ratio"), value: .number(nil)), .text("verdict", verdict),

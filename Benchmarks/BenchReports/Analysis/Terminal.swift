@@ -7,7 +7,10 @@ extension Analysis {
   private static let linesMax = 20
 
   /// Empty only if there are no rankings and no warnings, as for the restart tests.
-  var terminal: String { rankingsText(after: [heading]) { _ in true } }
+  /// With a delay between members, the summary's table comes first, because it has the round trips of every load.
+  var terminal: String {
+    hasRoundTrips && requested.isEmpty ? summary(withRankings: true) : rankingsText(after: [heading]) { _ in true }
+  }
 
   /// `isListed` selects the rankings that get a line besides the main one.
   func rankingsText(after start: [String], isListed: (Ranking) -> Bool) -> String {
@@ -23,6 +26,7 @@ extension Analysis {
     if !others.isEmpty { lines.append("") }
     for ranking in others.prefix(Self.linesMax) { lines.append(sentence(ranking) + details(ranking)) }
     if others.count > Self.linesMax { lines.append("and \(others.count - Self.linesMax) more") }
+    lines += goalsText
     let warnings = warnings(first)
     if !warnings.isEmpty { lines.append("") }
     return (lines + warnings.map { "! " + $0 }).joined(separator: "\n")
@@ -100,7 +104,7 @@ extension Analysis {
 
   private func table(_ ranking: Ranking) -> ResultTable {
     var table = ResultTable(rows: rows(ranking))
-    table.hidden = ["load", "metric", "baseline", "repetitions", "latencies"]
+    table.hidden = ["load", "metric", "baseline", "repetitions", "latencies", "goal"]
     table.hidden.formUnion(hasSeveralConfigurations ? [] : ["ratio"])
     let isMerged = ranking.places.allSatisfy(\.series.isMerged) && ranking.figure.isLatency
     let isSampled = ranking.places.contains(where: \.participant.isSampled)
@@ -118,9 +122,12 @@ extension Analysis {
     return (places.map(\.label) + ranking.missing.map(\.label)).map { label -> ResultTable.Row in
       let (place, participant) = (places.first { $0.label == label }, participant(ranking.load, label))
       let verdict = place.map(ranking.word) ?? ranking.missing.first { $0.label == label }?.why
+      let roundTrips = figure.isLatency ? participant?.roundTrips(place?.series.value) : nil
+      let goal = participant.flatMap { goalVerdict(ranking, $0) }
       return [
         .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
         .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
+        ResultTable.Cell(key: "round trips", shown: roundTrips.map(twoDecimals) ?? "", value: nil),
         .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
         .number("max", figure == .size ? nil : place?.participant.series(.maximum)?.value, Metric.maximum.text),
         .text("baseline", base?.label ?? ""), .number("ratio", base == nil ? nil : place?.ratio, times),
@@ -130,11 +137,13 @@ extension Analysis {
         .number("errors", participant?.errors) { $0 > 0 ? grouped(JSONLine.figure($0)) : "" },
         .text(
           "note",
-          ((participant?.isClientBound == true ? ["client-bound"] : []) + (participant?.loadCaveats ?? [])).joined(
-            separator: ", ")),
+          ((participant?.isClientBound == true ? ["client-bound"] : [])
+            + (participant.map { $0.loadCaveats + $0.relayCaveats } ?? [])).joined(
+              separator: ", ")),
         .data("operation", participant?.lines.first?.operation.sanitized ?? ""),
         .number("machine_pause_share", pauseShare(of: participant?.lines ?? [])) { _ in "" },
         .text("latencies", participant?.isSampled == true ? "sampled" : ""),
+        .number("round_trips", roundTrips) { _ in "" }, .text("goal", goal ?? ""),
       ]
     }
   }

@@ -32,6 +32,9 @@ extension Analysis {
       affected { !$0.loadCaveats.isEmpty }.map {
         "These results do not show the requested load or the server's limit: \($0)."
       },
+      affected { !$0.relayCaveats.isEmpty }.map {
+        "The relay was late by more than a tenth of a delay: \($0). Use an idle machine, a lower load or a longer 'rtt'."
+      },
       rankings.contains(where: \.isPaused)
         ? "Pauses of the machine could explain some results, which get no verdict. Pauses by configuration: \(pauseShares)."
         : nil,

@@ -110,7 +110,7 @@ struct ChartData: Encodable {
       let all = loadResults.load.background
       for varied in all {
         let axis = Axis(
-          load: loadResults.load.without(["beside_list"]), unit: varied.unit, others: all.filter { $0 != varied })
+          load: loadResults.load.without(["beside_list"]), unit: varied.placedUnit, others: all.filter { $0 != varied })
         if points[axis] == nil { axes.append(axis) }
         points[axis, default: []] += loadResults.participants.map {
           point(i, 0, $0, analysis, loadResults.load, looks, rate: varied.rate)

@@ -32,6 +32,12 @@ struct EnvironmentMarkup {
       ),
       ("Date", all { $0.fields.text("date").replacing("T", with: " ").replacing("Z", with: " UTC") }),
       ("Command", all { run in run.fields["args"] == nil ? "" : "needletail-bench " + run.fields.text("args") }),
+      (
+        "Network",
+        analysis.hasRoundTrips
+          ? "a relay delays the bytes between members, but not those of clients; it simulates neither loss nor congestion control"
+          : ""
+      ),
       ("Pauses of the machine", analysis.pauseShares),
       (
         "Disk bytes",
@@ -61,10 +67,21 @@ struct EnvironmentMarkup {
   /// What all configurations share, and then a row for each with the rest.
   private var configurations: [(String, String)] {
     let results = Dictionary(grouping: analysis.resultsByLoad.flatMap(\.participants), by: \.label)
-    let all = analysis.configurations.map { ($0, results[$0, default: []].flatMap { facts($0.lines[0]) }.distinct) }
+    let all = analysis.configurations.map { label in
+      let own = results[label, default: []]
+      return (label, (own.flatMap { facts($0.lines[0]) } + [relay(own.flatMap(\.lines))]).distinct)
+    }
     let shared = all.count < 2 ? [] : all[0].1.filter { fact in all.allSatisfy { $0.1.contains(fact) } }
     return [("All configurations", shared.joined(separator: "; "))]
       + all.map { ($0, $1.filter { !shared.contains($0) }.joined(separator: "; ")) }
+  }
+
+  /// `measured round trip 1.02 ms/60.1 ms`. Empty without a delay.
+  private func relay(_ lines: [ResultLine]) -> String {
+    let times = ["relay_site_rtt_ns", "relay_rtt_ns"].map { name in median(lines.compactMap { $0.fields.number(name) })
+    }
+    let texts = times.filter(\.isFinite).map(Metric.p50.text)
+    return texts.isEmpty ? "" : "measured round trip " + texts.joined(separator: "/")
   }
 
   private func facts(_ line: ResultLine) -> [String] {

@@ -101,7 +101,7 @@ struct Page {
     <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
     <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>
-    \(engine)\(sweep)\(charts)\(timeline)\(matrix)
+    \(GoalMarkup(analysis: analysis, looks: looks).text)\(RoundTripMarkup(analysis: analysis, looks: looks).text)\(engine)\(sweep)\(charts)\(timeline)\(matrix)
     <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(EnvironmentMarkup(analysis: analysis).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>

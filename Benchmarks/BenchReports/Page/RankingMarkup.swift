@@ -62,11 +62,14 @@ struct RankingMarkup {
       let maximum = place.participant.series(.maximum).map {
         "<small class=\"note\">max \(Metric.maximum.text($0.value))</small>"
       }
+      let trips = place.participant.roundTrips(figure.isLatency ? place.series.value : nil).map {
+        " <small class=\"note\">\(twoDecimals($0)) round trips</small>"
+      }
       let range = place.interval.map { " <small class=\"hs\">[\(span($0))]</small>" } ?? ""
       return """
         <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(place.participant.notesMarkup)</th>
         <td class="strip">\(axis.strip(place.series.value, ranges[i], looks.mark(place.label)))</td>
-        <td class="n"><b>\(figure.text(place.series.value))</b>\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(times(place.ratio))\(range)</td>
+        <td class="n"><b>\(figure.text(place.series.value))</b>\(trips ?? "")\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(times(place.ratio))\(range)</td>
         <td class="n vd">\(ranking.word(place))</td></tr>
         """
     }

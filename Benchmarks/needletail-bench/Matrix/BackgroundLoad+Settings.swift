@@ -13,8 +13,9 @@ extension BackgroundLoad {
     let limit =
       test.row.limit != nil ? try settings.value("limit", "a number from 1 to 1M") { parseCount($0, limits) } : nil
     let rates = try settings.values("rate", "a rate in requests/s, or a list of rates", rate) ?? []
+    let endpoints = try settings.values("endpoint", MemberChoice.expected, MemberChoice.init)
     _ = try settings.finish("for this test")
-    return axis(test, limit: limit, rates: rates)
+    return axis(test, limit: limit, rates: rates, endpoints: endpoints)
   }
 
   /// Every combination of the rates in the setting `beside`. Nil without that setting.
@@ -39,7 +40,7 @@ extension BackgroundLoad {
       return try settings.values("beside", "a list such as \(example)", axis)
     }
     return try nodes.map { node in
-      try axis(settings.nested(node, line: entry.line, "a load of 'beside'", ["test", "rate", "limit"]))
+      try axis(settings.nested(node, line: entry.line, "a load of 'beside'", ["test", "rate", "limit", "endpoint"]))
     }
   }
 }

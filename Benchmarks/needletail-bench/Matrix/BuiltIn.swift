@@ -6,6 +6,7 @@ enum BuiltIn {
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
     ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
     ("replica", replica), ("local", local), ("idle-readers", idleReaders), ("shapes", shapes), ("cold", cold),
+    ("regions", regions),
   ]
 
   private static let readPath = """
@@ -236,6 +237,29 @@ enum BuiltIn {
       - {loop: open, rates: 1k, interval: 100ms, events: [kill-leader@5s]}
     repetitions: 3
     seconds: 15
+
+    """
+
+  private static let regions = """
+    name: regions
+    question: How many round trips does a read take in a cluster that spans regions?
+    ask: {rate: 200, latency: p50}
+    records: {n: 10k}
+    configurations:
+      needletail:
+        {server: needletail-grpc, members: [3, 5], rtt: 20ms, endpoint: [leader, follower], reads: [linearizable, serializable]}
+      etcd:
+        {server: etcd, members: [3, 5], rtt: 20ms, endpoint: [leader, follower], reads: [linearizable, serializable]}
+      # The leader has a quorum in its own site, so it need not wait for the distant member.
+      needletail two sites: {server: needletail-grpc, members: 2+1, rtt: 1ms/60ms, leader: a}
+      etcd two sites:       {server: etcd, members: 2+1, rtt: 1ms/60ms, leader: a}
+    test: get
+    loads:
+      - {loop: open, rates: 2, seconds: 3}  # rare reads share no round trip
+      - {loop: open, rates: 200, beside: [{test: put, rate: [0, 100]}], seconds: 0.7}
+      - {loop: open, rates: 5k, depth: 64, seconds: 0.7}
+    repetitions: 4                    # an even number: distant members get high and low IDs in turn
+    budget: 9.5m
 
     """
 

@@ -10,8 +10,8 @@ extension Matrix {
     try require(
       Set(labels).count == labels.count, "configuration names must be unique: " + labels.joined(separator: ", "))
     try require(
-      ask.limit == nil || loads.contains(where: \.hasAutoRates),
-      "'within' searches for a rate, so it needs servers and an open loop without rates: remove --rates or 'rates'")
+      ask.limit == nil || loads.contains(where: \.isOpen),
+      "'within' searches for a rate or judges a fixed one, so it needs servers and a load with 'loop: open'")
     for dataset in datasets where dataset.keySize != nil {
       try require(Dataset(shape: dataset.shape).hasComputedKeys, "the shape \(dataset.shape) takes no 'key-size'")
     }
@@ -180,6 +180,7 @@ extension Matrix {
     try require(
       !load.hasAutoRates || ask.limit == nil || load.events.isEmpty && !load.isCold.contains(true) && !load.restarts,
       "'within' cannot be combined with events, 'restart' or 'cache: cold'")
+    try checkBackgroundEndpoints(load)
     for background in Set(load.background) { try check(background.workload) }
     try require(
       length / (load.interval ?? length) <= Self.intervalsMax, "'interval' is too short: 10,000 intervals at most")

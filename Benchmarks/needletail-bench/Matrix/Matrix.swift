@@ -28,7 +28,7 @@ struct Matrix {
   struct Ask {
     var rate: Double?
     var latency = "p50"
-    /// If set, an open loop without rates is a capacity search.
+    /// If set, an open loop without rates is a capacity search. For one with rates it is a goal.
     var limit: LatencyLimit?
   }
 
@@ -65,6 +65,8 @@ struct Matrix {
     var withWriter = false
     /// Each combination of background loads is measured.
     var backgrounds: [[BackgroundLoad]] = [[]]
+    /// Where `backgrounds` were given, for errors.
+    var backgroundPlace = ""
     var restarts = false
     /// An engine's readers are processes instead of threads.
     var inProcesses = false

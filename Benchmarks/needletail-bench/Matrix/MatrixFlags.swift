@@ -21,13 +21,6 @@ struct MatrixFlags: ParsableArguments {
     ArgumentHelp(text + " The value is optional: 'no,yes' measures both.", valueName: "no,yes")
   }
 
-  /// Turns a bare `--tls` or `--auth` into `--tls=yes`. The parser would take a matrix's name after it for its value.
-  static func withSwitchValues(_ arguments: [String]) -> [String] {
-    zip(arguments, arguments.dropFirst() + [""]).map { word, next in
-      ["--tls", "--auth"].contains(word) && list(next).first.flatMap(parseBoolean) == nil ? word + "=yes" : word
-    }
-  }
-
   @Option(help: "Tests, comma-separated: \(ServerWorkload.names.joined(separator: ", ")).") var tests: String?
   @Option(help: "A file of YCSB core properties, or workloada to workloadf.") var workloadFile: String?
   @Option(help: "Keys per range, from a random key towards the end of the prefix. The default is 100.") var limit:
@@ -38,11 +31,13 @@ struct MatrixFlags: ParsableArguments {
   @Option(
     help: ArgumentHelp(
       "Background loads, each at its own rate, such as put@1k,range:10k@5 for 1,000 puts/s and 5 ranges/s of 10,000 keys. "
-        + "With put@0/1k/5k, each of these rates is measured.", valueName: "test@rate,…"))
+        + "With put@0/1k/5k, each of these rates is measured. put@100@leader sends them to another --endpoint.",
+      valueName: "test@rate,…"))
   var beside: String?
   @Option(
     help: ArgumentHelp(
-      "Search for the highest rate that keeps a percentile within a limit, such as p99=1ms.",
+      "A latency limit, such as p99=1ms. With --rates, say whether each configuration stays within it. Without, search "
+        + "for the highest rate that does.",
       valueName: "percentile=time"))
   var within: String?
   @Option(help: "Duration of each measurement, such as 3, 500ms or 1m.") var seconds: String?
@@ -61,12 +56,23 @@ struct MatrixFlags: ParsableArguments {
   @Flag(help: "Read the first --n keys that the target has under --prefix, and write nothing.") var existing = false
 
   @Option(help: "linearizable (the default), serializable, or both.") var reads: String?
-  @Option(help: "Members of each cluster, 1 to 7, all on this machine. Their CPU time is added up.") var members:
-    String?
+  @Option(
+    help: """
+      Members of each cluster, 1 to 7, all on this machine. Their CPU time is added up. A sum such as 2+1 divides them \
+      into the sites a, b and so on.
+      """)
+  var members: String?
+  @Option(
+    help: ArgumentHelp(
+      "Simulate this round-trip time between members, such as 20ms. 1ms/60ms gives it within a site and between sites.",
+      valueName: "time"))
+  var rtt: String?
+  @Option(help: ArgumentHelp("The leader's site. The default is a.", valueName: "site")) var leader: String?
   @Option(help: "Needletail read replicas between the clients and each cluster, 0 to 7. The default is 0.")
   var replicas: String?
   @Option(
-    name: [.customLong("endpoint"), .customLong("ask")], help: "The member that clients use: leader, follower or all.")
+    name: [.customLong("endpoint"), .customLong("ask")],
+    help: "The member that clients use: leader, follower, all, or a site such as b.")
   var endpoint: String?
   @Option(help: "How clients connect: tcp (the default), unix, or tcp,unix.") var socket: String?
   @Option(help: switchHelp("Start the servers with a generated certificate, and connect over TLS.")) var tls: String?
@@ -74,8 +80,9 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: "A cgroup memory limit for each member and replica, such as 256MiB. Requires root.") var memory: String?
 
   @Option(
-    help: ArgumentHelp("Comma-separated endpoints of a running server.", valueName: "host:port"))
-  var target: String?
+    help: ArgumentHelp(
+      "Comma-separated endpoints of a running server. Repeat it to compare several.", valueName: "host:port"))
+  var target: [String] = []
   @Option(help: "The target's protocol: etcd, redis or native (Needletail's own).") var `protocol`: String?
   @Option(help: "The CA that signed the target's certificate.") var cacert: String?
   @Option(help: "The client certificate.") var cert: String?
@@ -87,22 +94,27 @@ struct MatrixFlags: ParsableArguments {
     help: "Write limit for the target, such as 64MiB. Writes also stop at half of its free quota.")
   var maxWriteBytes: String?
 
+  /// The steps of a search are shorter than other measurements.
+  var defaultSeconds: Double { within != nil && rates == nil ? 1 : 3 }
+
   /// Whether the flags alone select an open loop.
   var isOpen: Bool { rates != nil || within != nil }
 
   var settings: Settings {
     func text(_ isOn: Bool) -> String? { isOn ? "yes" : nil }
-    return Settings(flags: [
-      "tests": tests, "workload-file": workloadFile, "limit": limit, "distribution": distribution, "rates": rates,
-      "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
-      "beside": beside, "within": within, "n": n,
-      "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
-      "existing": text(existing), "reads": reads == "both" ? "linearizable,serializable" : reads, "members": members,
-      "replicas": replicas, "socket": socket,
-      "endpoint": endpoint, "tls": tls, "auth": auth, "memory": memory, "target": target,
-      "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,
-      "insecure-skip-tls-verify": text(insecureSkipTlsVerify), "max-write-bytes": maxWriteBytes,
-    ])
+    return Settings(
+      flags: [
+        "tests": tests, "workload-file": workloadFile, "limit": limit, "distribution": distribution, "rates": rates,
+        "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
+        "beside": beside, "within": within, "n": n,
+        "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
+        "existing": text(existing), "reads": reads?.replacing(/\bboth\b/, with: "linearizable,serializable"),
+        "members": members, "rtt": rtt, "leader": leader,
+        "replicas": replicas, "socket": socket,
+        "endpoint": endpoint, "tls": tls, "auth": auth, "memory": memory,
+        "protocol": self.protocol, "cacert": cacert, "cert": cert, "key": key, "user": user,
+        "insecure-skip-tls-verify": text(insecureSkipTlsVerify), "max-write-bytes": maxWriteBytes,
+      ], targets: target.distinct)
   }
 }
 
@@ -110,7 +122,7 @@ extension Matrix {
   /// Flags override the records, tests and loads. `--target` adds a configuration.
   mutating func apply(flags settings: Settings) throws {
     if case .servers(let setups) = subject {
-      if settings.has("target") { subject = .servers(setups + (try Setup(target: settings).variants(settings))) }
+      subject = .servers(setups + (try settings.forEachTarget.flatMap { try Setup(target: $0).variants($0) }))
       for i in loads.indices {
         try loads[i].read(settings)
         if loads[i].isOpen { try loads[i].readRates(settings) }
@@ -129,5 +141,6 @@ extension Matrix {
     dropFloorIfUnsupported()
     warnAboutPartialEffects(of: settings)
     try checkCombinations()
+    warnAboutTopologies()
   }
 }

@@ -43,6 +43,7 @@ struct ServerMatrix: Suite {
               // A concurrent writer would add nothing to a test of puts.
               seconds: seconds, withWriter: load.withWriter && workload.test != .put, background: background,
               latencyLimit: load.hasAutoRates ? matrix.ask.limit : nil,
+              goal: load.isOpen && !load.hasAutoRates ? matrix.ask.limit : nil,
               clientThreads: min(threads, shape.connections), restarts: load.restarts, isCold: isCold,
               interval: load.interval ?? (load.events.isEmpty ? nil : seconds / 100), events: load.events,
               without: without, isAutoRate: load.hasAutoRates && rate != nil)
@@ -98,8 +99,10 @@ struct ServerMatrix: Suite {
     probes = session.former?.probes
     session.pace.expect(seconds - before)
     let threads = matrix.loads.map { ($0.clientThreads.max() ?? 1) + $0.backgrounds[0].count }.max() ?? 1
+    let relays = serversUnderTest.contains(where: \.setup.server.topology.hasDelay) ? 1 : 0
     // A target on this machine is not pinned, so pinning would only take CPUs away from the client.
-    try session.prepareClient(threads: serversUnderTest.contains(where: \.setup.server.isTarget) ? nil : threads)
+    try session.prepareClient(
+      threads: serversUnderTest.contains(where: \.setup.server.isTarget) ? nil : threads + relays)
   }
 
   mutating func measure(_ dataset: Dataset, _ session: Session) throws {
@@ -113,20 +116,29 @@ struct ServerMatrix: Suite {
     let targets =
       dataset.source == .existing ? [] : try running.map { try TargetRecords(on: $0, prefix: dataset.keyPrefix) }
     for server in running { session.output.progress("\(server.label) is an external target: its CPU time is unknown") }
-    let started = try serversUnderTest.filter { !$0.setup.server.isTarget }.enumerated().map {
-      try ServerCluster($1, $0, session)
-    }
+    let started = try start(session)
     defer { for server in started { server.stop() } }
     for server in started { for line in server.flagWarnings { session.output.progress("\(server.label): \(line)") } }
     suite.servers = started + (targets.isEmpty ? running : targets.map(\.server))
     try suite.visit(targets[...]) {
-      for server in started {
+      for server in started where !server.sharesMembers {
         try suite.load(server)
         try suite.replicate(server)
       }
       if session.header != nil { try probe(suite.servers, suite.driver, session) }
       try session.run(loads(dataset).map(suite.step))
     }
+  }
+
+  private func start(_ session: Session) throws -> [ServerCluster] {
+    // On shared members, the inserts of the second configuration would only overwrite those of the first.
+    let mayShare = !matrix.workloads.contains { $0.mix?.inserts == true }
+    var started: [ServerCluster] = []
+    for one in serversUnderTest where !one.setup.server.isTarget {
+      let shared = mayShare ? started.lazy.compactMap { ServerCluster(one, sharing: $0) }.first : nil
+      started.append(try shared ?? ServerCluster(one, started.count, session))
+    }
+    return started
   }
 
   private func existingKeys(_ dataset: Dataset, _ target: RunningServer?) throws -> RecordTable? {

@@ -23,7 +23,7 @@ final class Settings {
     "shape key-size value-size": "generated records, without 'data-file' or 'existing'",
     "data-file": "no 'existing'", "dir": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
-    "tls auth members replicas endpoint socket memory":
+    "tls auth members rtt leader replicas endpoint socket memory":
       "a server that the benchmark starts; a target has TLS with https://",
     "operations": "engines and a YCSB workload",
     "reads": "needletail or etcd",
@@ -59,10 +59,21 @@ final class Settings {
     }
   }
 
-  /// Flags that are not given are nil.
-  init(flags: KeyValuePairs<String, String?>) {
+  /// Flags that are not given are nil. `targets` are the values of `--target`, which is repeatable.
+  init(flags: KeyValuePairs<String, String?>, targets: [String] = []) {
     (what, line, directory) = ("the command line", nil, nil)
-    entries = flags.compactMap { name, text in text.map { Entry(name: name, node: .scalar($0), line: nil) } }
+    entries = (Array(flags) + targets.map { ("target", $0) }).compactMap { name, text in
+      text.map { Entry(name: name, node: .scalar($0), line: nil) }
+    }
+  }
+
+  /// These flags once for each `--target`, without the other targets.
+  var forEachTarget: [Settings] {
+    entries.filter { $0.name == "target" }.map { target in
+      let one = Settings(flags: [:])
+      (one.entries, one.flags) = (entries.filter { $0.name != "target" } + [target], self)
+      return one
+    }
   }
 
   /// The settings of a mapping inside this one.

@@ -23,9 +23,14 @@ struct ServerCommand: ParsableCommand {
       server whose backlog keeps growing is saturated: its latencies grow with --seconds.
 
       --beside adds background loads, whose latencies are reported separately. --within searches for each server's \
-      capacity, in steps of 1 s:
+      capacity, in steps of 1 s. With --rates, it is a goal that each server meets or misses:
         --tests get --rates 20k --beside put@0/1k/5k
         --tests get --within p99=1ms
+        --tests get --within p99=1ms --rates 20k
+
+      --rtt delays the traffic between the members of a cluster. Here two members are 1 ms apart, and the third is 60 ms \
+      away. Clients read from each site in turn:
+        --members 2+1 --rtt 1ms/60ms --leader a --endpoint a,b --tests get --loads 16x16 --rates 100
 
       --target measures a server that is already running; its CPU time is unknown. With --existing nothing is \
       written. Otherwise all keys are written under --prefix, which must have no keys. They are deleted at the end, \
@@ -65,11 +70,11 @@ struct ServerCommand: ParsableCommand {
     }
   }
 
-  private var hasDefaultServers: Bool { servers == nil && with.isEmpty && flags.target == nil }
+  private var hasDefaultServers: Bool { servers == nil && with.isEmpty && flags.target.isEmpty }
   /// Whether Redis can run these flags. The benchmark supports no clusters, replicas, key order or events for it.
   private var suitsRedis: Bool {
     let workloads = list(flags.tests ?? "").compactMap(ServerWorkload.init(name:))
-    return flags.members ?? "1" == "1" && flags.replicas ?? "0" == "0" && flags.events == nil
+    return flags.members ?? "1" == "1" && flags.rtt == nil && flags.replicas ?? "0" == "0" && flags.events == nil
       && !workloads.contains(where: \.needsOrderedKeys)
       && !BackgroundLoad.all(in: flags.beside ?? "").contains(where: \.workload.needsOrderedKeys)
   }
@@ -80,7 +85,7 @@ struct ServerCommand: ParsableCommand {
     let settings = flags.settings
     let variants = try setups.flatMap { try $0.variants(settings) }
     var matrix = Matrix(
-      name: "server", subject: .servers(variants), repetitions: reps, seconds: flags.within == nil ? 3 : 1)
+      name: "server", subject: .servers(variants), repetitions: reps, seconds: flags.defaultSeconds)
     let shapes = loads ?? (flags.within == nil ? "1x1,8x1,64x16" : "16x16")
     matrix.loads = try parsed(shapes, "load (such as 64x16)") { LoadShape($0) }.map { shape in
       Matrix.Load(
@@ -97,7 +102,7 @@ struct ServerCommand: ParsableCommand {
     if hasDefaultServers, suitsRedis, !matrix.servers.contains(where: { $0.base == .redis }) {
       printToStderr("redis-server is not installed: skipped")
     }
-    if flags.target != nil, loads == nil {
+    if !flags.target.isEmpty, loads == nil {
       let most = matrix.loads.map { $0.connections[0] * ($0.depth?[0] ?? 1) }.max() ?? 0
       printToStderr(
         "warning: the default loads keep up to \(grouped("\(most)")) requests in flight, which can overload the target; "

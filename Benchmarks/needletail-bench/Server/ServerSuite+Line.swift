@@ -43,6 +43,7 @@ extension ServerSuite {
       line.add("disk_bytes_read_per_op", figure: Double(bytes) / Double(measurement.result.requests))
     }
     if let restart = measurement.restart_ns { line.add("restart_ms", figure: Double(restart) / 1e6) }
+    if let network = measurement.network { describe(network, server.setup.server.topology, &line) }
     line.add("config", configuration(server))
     return line
   }
@@ -68,13 +69,34 @@ extension ServerSuite {
       line.add("target", options.target.map(\.description).joined(separator: ","))
     } else {
       line.add("members", options.members)
+      describe(options.topology, &line)
       line.add("replicas", options.replicas)
       if setup.base != .needletailLocal { line.add("socket", options.socket.rawValue) }
-      line.add("endpoint", options.endpoint.rawValue)
+      line.add("endpoint", options.endpoint.description)
     }
     line.add("tls", options.tls)
     line.add("auth", options.auth)
     if setup.base.isEtcdCompatible { line.add("reads", options.reads.rawValue) }
+  }
+
+  private func describe(_ topology: Topology, _ line: inout JSONLine) {
+    if topology.sites.count > 1 {
+      line.add("sites", Topology.sum(topology.sites))
+      line.add("leader", topology.leaderSite.description)
+    }
+    guard topology.hasDelay else { return }
+    line.add("rtt", topology.delays.description)
+    line.add("rtt_ns", Int(topology.delays.longest))
+  }
+
+  private func describe(_ network: NetworkResult, _ topology: Topology, _ line: inout JSONLine) {
+    if topology.sites.count > 1 { line.add("distant_ids", network.distantHaveHighIDs ? "high" : "low") }
+    guard let relay = network.relay else { return }
+    line.add("relay_rtt_ns", figure: relay.betweenSites.measured)
+    if topology.delays.withinSite != topology.delays.betweenSites {
+      line.add("relay_site_rtt_ns", figure: relay.withinSite.measured)
+    }
+    line.add("relay_late", relay.isLate)
   }
 
   private func describe(_ load: ServerLoad, _ line: inout JSONLine) {
@@ -91,6 +113,7 @@ extension ServerSuite {
     if let target = load.rate { line.add("target_per_s", figure: target) }
     if !load.background.isEmpty { line.add("beside_list", load.background.map(\.description).joined(separator: ",")) }
     if let limit = load.latencyLimit { line.add("within", limit.description) }
+    if let goal = load.goal { line.add("goal", goal.description) }
     if load.restarts { line.add("restart", true) }
     if !load.variant.isEmpty { line.add("variant", load.variant) }
     guard !load.events.isEmpty else { return }

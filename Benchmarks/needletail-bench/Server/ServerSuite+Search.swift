@@ -11,7 +11,7 @@ extension ServerSuite {
     let end = start + max(55, 24 * load.seconds)
     var probe = load
     (probe.latencyLimit, probe.seconds, probe.interval) = (nil, min(1, load.seconds), nil)
-    var search = CapacitySearch(ceiling: try driver.measure(server, probe, seed: 0).result.rate)
+    var search = CapacitySearch(ceiling: try driver.measure(server, probe, seed: 0, repetition: repetition).result.rate)
     var count = 0
     while let rate = search.rate {
       var step = load
@@ -22,7 +22,8 @@ extension ServerSuite {
         break
       }
       count += 1
-      let measurement = try driver.measure(server, step, seed: UInt64(repetition) << 8 | UInt64(count))
+      let measurement = try driver.measure(
+        server, step, seed: UInt64(repetition) << 8 | UInt64(count), repetition: repetition)
       let attempt = attempt(measurement, step, server)
       if let measured = attempt.fields {
         try output.result(fields(step, server.setup, seconds: load.seconds).result(measured, repetition: repetition))

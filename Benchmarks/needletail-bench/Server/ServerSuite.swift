@@ -74,7 +74,8 @@ final class ServerSuite {
         attempt: { [self] repetition in
           if let limit = load.latencyLimit { return try search(load, limit, server(setup), repetition) }
           let seed = seed(setup, repetition)
-          return attempt(try driver.measure(server(setup), load, seed: seed), load, server(setup))
+          return attempt(
+            try driver.measure(server(setup), load, seed: seed, repetition: repetition), load, server(setup))
         })
     }
     return Step(title: load.name, repetitions: load.repetitions, trials: trials)
@@ -115,6 +116,7 @@ final class ServerSuite {
       result.misses > 0 ? "\(result.misses) misses" : nil,
       measurement.isClientBound ? "(client-bound: raise client-threads)" : nil,
       longestPause.map { "(the machine paused for up to \(duration($0)))" },
+      measurement.network?.relay?.isLate == true ? "(the relay was late)" : nil,
       result.reachedWriteLimit ? "(stopped at the write limit)" : nil,
     ]
     let operations = measurement.operations(load).separate.map { "\($0.title): \($0.latencies.summary)" }

@@ -104,10 +104,10 @@ struct YCSBCommand: ParsableCommand {
     }
     let settings = flags.settings
     let named = try parsedServers()
-    let setups = named.isEmpty && flags.target == nil ? [Setup(.needletail)] : named
+    let setups = named.isEmpty && flags.target.isEmpty ? [Setup(.needletail)] : named
     var matrix = Matrix(
       name: "ycsb", subject: .servers(try setups.flatMap { try $0.variants(settings) }), tests: try tests(),
-      repetitions: reps, seconds: flags.within == nil ? 3 : 1)
+      repetitions: reps, seconds: flags.defaultSeconds)
     if flags.workloadFile == nil { matrix.records.shapes = [.ycsb] }
     matrix.loads = [Matrix.Load(isOpen: flags.isOpen, connections: [threads])]
     try matrix.apply(flags: settings)

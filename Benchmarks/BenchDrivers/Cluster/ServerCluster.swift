@@ -5,10 +5,14 @@ import NeedletailTransport
 package final class ServerCluster: MeasuredServer {
   package let setup: Setup<ServerName>
   package let gate: TargetGate? = nil
-  private let members: [ServerProcess]
+  private let group: MemberGroup
+  /// Whether another configuration has started the members and loads their records.
+  package let sharesMembers: Bool
+  private var members: [ServerProcess] { group.all }
   /// Empty until `startReplicas`.
   private var replicas: [ServerProcess] = []
   private var processes: [ServerProcess] { members + replicas }
+  private let program: String
   private let replicaProgram: String?
   private let folder: String
   private let processors: String?
@@ -16,19 +20,27 @@ package final class ServerCluster: MeasuredServer {
 
   package init(_ one: ServerUnderTest, folder: String, processors: String?) throws {
     (setup, replicaProgram, self.folder, self.processors) = (one.setup, one.replicaProgram, folder, processors)
-    let count = setup.server.members
-    let ports = try ServerProcess.reservePorts(2 * count)
+    program = one.program
     var member = one.setup
     if member.server.replicas > 0 { member.server.socket = .tcp }
-    members = try (0..<count).map { number in
-      try ServerProcess(
-        starting: member, program: one.program, folder: "\(folder)/\(number)", processors: processors,
-        place: MemberPorts(port: ports[count + number], peerPorts: Array(ports[..<count]), number: number))
-    }
-    for member in members { try member.waitUntilReady() }
-    device = Device(of: one.setup.ownDataDirectory ?? folder)
+    group = try MemberGroup(member, program: one.program, folder: folder, processors: processors)
+    (device, sharesMembers) = (Device(of: one.setup.ownDataDirectory ?? folder), false)
     try members[0].rejectForeignKeys(setup)
     if setup.server.auth, name.isEtcdCompatible { try enableAuthentication() }
+  }
+
+  /// Uses the members of `other`. Nil unless both have a topology, and differ only in what their clients do. A matrix of
+  /// topologies would otherwise run so many idle members that their heartbeats disturb the measured ones.
+  package init?(_ one: ServerUnderTest, sharing other: ServerCluster) {
+    let options = other.setup.server
+    var alike = one.setup
+    (alike.server.endpoint, alike.server.reads) = (options.endpoint, options.reads)
+    // Under a memory limit, one configuration would find the keys cached that another has just read.
+    guard options.topology.isPlaced, options.replicas == 0, options.memory == nil, one.program == other.program,
+      alike.summary == other.setup.summary
+    else { return nil }
+    (setup, program, replicaProgram, sharesMembers) = (one.setup, one.program, nil, true)
+    (group, folder, processors, device) = (other.group, other.folder, other.processors, other.device)
   }
 
   /// Call on the main thread, once the records are loaded: a base copy is faster than forwarding and replicating each
@@ -45,7 +57,8 @@ package final class ServerCluster: MeasuredServer {
       try (ServerProcess.user.password ?? "").write(toFile: folder + "/password", atomically: false, encoding: .utf8)
       flags += ["--replica-user", ServerProcess.user.name, "--replica-password-file", folder + "/password"]
     }
-    let endpoints = try endpoints()
+    try prepare(repetition: 1)
+    let endpoints = try group.endpoints(setup.server.endpoint)
     replicas = try ServerProcess.reservePorts(setup.server.replicas).enumerated().map { number, port in
       // A replica uses its first URL until that member fails.
       let first = endpoints[number % endpoints.count]
@@ -69,37 +82,49 @@ package final class ServerCluster: MeasuredServer {
   package var configuration: String {
     let behind = replicas.isEmpty ? "" : ", behind " + counted("\(replicas.count)", "replica")
     guard members.count > 1 else { return name.configuration + behind }
-    let asked = setup.server.endpoint == .all ? "all are" : "the \(setup.server.endpoint) is"
+    let asked =
+      switch setup.server.endpoint {
+      case .all: "all are"
+      case .leader, .follower: "the \(setup.server.endpoint) is"
+      case .site(let site): "site \(site) is"
+      }
     return "\(name.configuration), \(members.count) members on one disk, \(asked) asked\(behind)"
   }
 
-  /// Looks up the leader on each call, because an election may have happened under load.
-  private func endpoints() throws -> [ServerProcess] {
-    let running = members.filter(\.isRunning)
-    guard members.count > 1, setup.server.endpoint != .all else { return members.count > 1 ? running : members }
-    let leader = try leader()
-    return setup.server.endpoint == .leader ? [leader] : Array(running.filter { $0 !== leader }.prefix(1))
+  package func access(through endpoint: MemberChoice?) throws -> ServerAccess {
+    try access(as: ServerProcess.user, through: endpoint ?? (replicas.isEmpty ? setup.server.endpoint : nil))
   }
 
-  private func leader() throws -> ServerProcess {
-    for _ in 0..<1_000 {
-      if let leader = members.first(where: \.isLeader) { return leader }
-      usleep(10_000)
-    }
-    throw BenchError("the cluster has had no leader for 10 s")
-  }
-
-  package func access() throws -> ServerAccess { try access(as: ServerProcess.user, direct: replicas.isEmpty) }
-
-  /// `direct` selects the members rather than the replicas.
-  private func access(as user: Credentials, direct: Bool) throws -> ServerAccess {
+  /// An `endpoint` selects among the members, and nil selects the replicas.
+  private func access(as user: Credentials, through endpoint: MemberChoice?) throws -> ServerAccess {
     var access = members[0].access
-    access.addresses = try (direct ? endpoints() : replicas).map(\.clientAddress)
-    access.fallbacks = (direct ? members : replicas).map(\.clientAddress)
-    if name == .needletailLocal, !direct { access.localDirectory = replicas[0].dataDirectory }
+    access.addresses = try (endpoint.map(group.endpoints) ?? replicas).map(\.clientAddress)
+    access.fallbacks = (endpoint == nil ? replicas : members).map(\.clientAddress)
+    access.isSerializable = setup.server.reads == .serializable
+    if name == .needletailLocal, endpoint == nil { access.localDirectory = replicas[0].dataDirectory }
     access.user = setup.server.auth ? user : nil
     return try access.authenticated()
   }
+
+  // MARK: The topology
+
+  /// Distant members get the high IDs in odd repetitions. With replicas they always do, because a replica stays
+  /// connected to its member.
+  package func prepare(repetition: Int) throws {
+    try group.place(distantHaveHighIDs: repetition % 2 == 1 || replicaProgram != nil) { member in
+      var access = member.access
+      access.user = setup.server.auth ? Self.root : nil
+      return try access.authenticated()
+    }
+  }
+
+  package var tenure: Int? { group.tenure }
+
+  package func takeNetwork() -> NetworkResult? {
+    group.placement.map { NetworkResult(relay: group.relay?.takeTiming(), distantHaveHighIDs: $0.distantHaveHighIDs) }
+  }
+
+  // MARK: Resources
 
   package func cpuTime() throws -> UInt64? { try processes.reduce(0) { try $0 + $1.cpuNanoseconds() } }
 
@@ -136,8 +161,8 @@ package final class ServerCluster: MeasuredServer {
   }
 
   package func perform(_ event: ServerEvent.Kind) throws {
-    guard event != .killLeader else { return try leader().kill() }
-    let access = try access(as: Self.root, direct: true)
+    guard event != .killLeader else { return try group.leader().kill() }
+    let access = try access(as: Self.root, through: setup.server.endpoint)
     guard event == .compact else {
       return _ = try access.call(event == .defrag ? .defragment : .snapshot, timeoutSeconds: 600)
     }
@@ -149,10 +174,9 @@ package final class ServerCluster: MeasuredServer {
 
   package func recover() throws {
     // The members start first, so that no replica waits in its backoff.
-    for group in [members, replicas] {
-      for process in group where !process.isRunning { try process.start() }
-      for process in group { try process.waitUntilReady() }
-    }
+    try group.recover()
+    for replica in replicas where !replica.isRunning { try replica.start() }
+    for replica in replicas { try replica.waitUntilReady() }
   }
 
   package func restart(evicts: Bool) throws -> UInt64 {
@@ -161,23 +185,5 @@ package final class ServerCluster: MeasuredServer {
     let start = nanoseconds()
     try recover()
     return nanoseconds() - start
-  }
-}
-
-/// A member's client port, and the peer ports of all members of its cluster.
-struct MemberPorts {
-  let port: UInt16
-  let peerPorts: [UInt16]
-  var number = 0
-
-  /// A read replica has no peers.
-  var isReplica: Bool { peerPorts.isEmpty }
-
-  var clusterFlags: [String] {
-    let urls = peerPorts.map { "http://127.0.0.1:\($0)" }
-    return [
-      "--name", "m\(number)", "--listen-peer-urls", urls[number], "--initial-advertise-peer-urls", urls[number],
-      "--initial-cluster", urls.indices.map { "m\($0)=\(urls[$0])" }.joined(separator: ","),
-    ]
   }
 }
