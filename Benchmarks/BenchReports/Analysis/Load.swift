@@ -73,6 +73,14 @@ package struct Load: Hashable, Comparable {
   /// The load without its concurrency and target rate.
   package var test: Load { without(["threads", "connections", "depth", "watchers", "window", "target_per_s"]) }
 
+  /// The load on a target's own keys, whose number and sizes change while it is in use. `limit` is the `n` that was
+  /// asked for, if that tells the loads of a run apart.
+  func ofLiveKeys(limit: String) -> Load {
+    var load = without(["key_bytes", "value_bytes"])
+    if let index = Self.fields.firstIndex(of: "n") { load.values[index] = limit }
+    return load
+  }
+
   package func without(_ fields: Set<String>) -> Load {
     var load = self
     for (i, field) in Self.fields.enumerated() where fields.contains(field) { load.values[i] = "" }

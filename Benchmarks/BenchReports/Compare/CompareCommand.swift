@@ -16,7 +16,8 @@ package struct CompareCommand: ParsableCommand {
       failure in every new repetition and in no old one. It is 2 if no verdict is possible: a run did not finish and \
       lacks results, the files have no test in common, have fewer than 3 repetitions, come from different machines \
       or differ in read consistency, or the results of an unchanged comparison system have changed. Otherwise it is \
-      0. A warning names the results that only one file has.
+      0. A warning names the results that only one file has. Runs with --existing are paired by target and prefix, \
+      even if the keys have changed.
 
       A change is marked 'sure' if it exceeds --threshold and is significant at --alpha after correction for all \
       compared metrics. Only such a change is called better or worse. Use 10 repetitions; 3 detect only large changes.
@@ -73,7 +74,8 @@ package struct CompareCommand: ParsableCommand {
       let sides =
         try new.map { (old: first, new: try ResultFile(path: $0, filters: filters, operation: operation)) }
         ?? first.sides()
-      comparison = try Comparison(old: sides.old, new: sides.new, rules: rules)
+      comparison = try Comparison(
+        old: sides.old.withPrefixes(of: sides.new), new: sides.new.withPrefixes(of: sides.old), rules: rules)
     } catch {
       FileHandle.standardError.write(Data("Error: \(error)\n".utf8))
       throw ExitCode(2)

@@ -1,4 +1,5 @@
 // What two result sets do not have in common, and the failures that only the new one has.
+import BenchDrivers
 
 struct Coverage {
   private static let namesMax = 20
@@ -13,18 +14,36 @@ struct Coverage {
       let cells = own.participants.keys.filter { other.participants[$0] == nil }
       let loads = Set(cells.map(\.load))
       let all = cells.filter { $0.load == $0.load.whole || !loads.contains($0.load.whole) }
-        .map { "\(names[$0.load]), \($0.label.sanitized)" }.sorted()
+        .map { "\(names[$0.load]), \($0.label.sanitized)" + ($0.prefix.map { ", prefix '\($0.sanitized)'" } ?? "") }
+        .sorted()
       if all.isEmpty { return nil }
       return "not compared, because measured only \(side): " + all.prefix(Self.namesMax).joined(separator: "; ")
         + (all.count > Self.namesMax ? "; and \(all.count - Self.namesMax) more" : "")
     }
     let differing = old.participants.flatMap { cell, before -> Set<String> in
       let lines = before.lines + (new.participants[cell]?.lines ?? [])
+      // `changedKeys` has the details of a target's own keys.
       return Identity.differingConditions(lines).union(Identity.differing(lines.map(\.inputs)))
+        .subtracting(cell.load["data"] == "existing" ? ["data"] : [])
     }
-    return missing
+    return missing + changedKeys
       + (differing.isEmpty
         ? [] : ["compared results differ in: " + Set(differing).sorted().joined(separator: ", ").sanitized])
+  }
+
+  private var changedKeys: [String] {
+    func keys(_ line: ResultLine) -> String {
+      "\(counted(line.fields.text("n"), "key")) of \(grouped(line.fields.text("key_bytes"))) bytes"
+    }
+    return old.participants.compactMap { cell, results -> String? in
+      guard cell.load["data"] == "existing", let after = new.participants[cell]?.lines[0],
+        case let before = results.lines[0], keys(before) != keys(after) || before.inputs["data"] != after.inputs["data"]
+      else { return nil }
+      let change =
+        keys(before) == keys(after)
+        ? "other keys, but still \(keys(after))" : "\(keys(before)) before, and \(keys(after)) after"
+      return "the records of \(cell.label) differ: \(change)".sanitized
+    }.sorted().distinct
   }
 
   /// Why no verdict is possible, if an unfinished run lacks results. If both are unfinished, both may lack the same.

@@ -10,6 +10,8 @@ struct Cell: Hashable {
   var reads: String
   /// Needletail, its replicas or a target. The others are comparison systems, which reveal changes of the machine.
   let isSubject: Bool
+  /// The prefix of a target's own keys. Nil for other records, and before 0.7.0.
+  var prefix: String?
 }
 
 /// One `--filter KEY=VALUE`.
@@ -59,12 +61,33 @@ struct ResultFile {
     }
     // Drop the steps of capacity searches. Each step's rate depends on earlier results, so they are not a random
     // sample.
-    let cells = Dictionary(grouping: lines.filter { !Load($0.fields).isSearchStep }) {
-      Cell(
-        load: Load($0.fields), label: $0.label, axes: $0.axes, reads: $0.fields.text("reads"),
-        isSubject: $0.isNeedletailSystem || $0.hasReplicas || $0.isTarget)
+    let limits = Dictionary(grouping: results.lines, by: \.run).mapValues { Set($0.compactMap(\.existingLimit)) }
+    let cells = Dictionary(grouping: lines.filter { !Load($0.fields).isSearchStep }) { line in
+      var load = Load(line.fields)
+      if let limit = line.existingLimit { load = load.ofLiveKeys(limit: limits[line.run]?.count == 1 ? "" : limit) }
+      return Cell(
+        load: load, label: line.label, axes: line.axes, reads: line.fields.text("reads"),
+        isSubject: line.isNeedletailSystem || line.hasReplicas || line.isTarget,
+        prefix: line.fields["existing_prefix"] as? String)
     }
     participants = cells.mapValues { ConfigurationResults(label: $0[0].label, lines: $0) }
+  }
+
+  /// Gives the results of a release that did not record the prefix that of their counterpart in `other`, if they have
+  /// exactly one.
+  func withPrefixes(of other: ResultFile) -> ResultFile {
+    var file = self
+    for (cell, participant) in participants where cell.prefix == nil && cell.load["data"] == "existing" {
+      let counterparts = other.participants.keys.filter { candidate in
+        var bare = candidate
+        bare.prefix = nil
+        return bare == cell
+      }
+      guard counterparts.count == 1, participants[counterparts[0]] == nil else { continue }
+      file.participants[cell] = nil
+      file.participants[counterparts[0]] = participant
+    }
+    return file
   }
 
   /// Splits an `--against` run into its old and new binaries. Their repetitions are paired.
@@ -87,5 +110,13 @@ struct ResultFile {
       throw BenchError("the file has no baseline: measure with --against OLD-BINARY, or pass two files")
     }
     return (old, new)
+  }
+}
+
+extension ResultLine {
+  /// The most keys that were to be read from a target. Before 0.7.0, only their actual number is known. Nil for other
+  /// records.
+  fileprivate var existingLimit: String? {
+    fields.text("data") == "existing" ? fields.text(fields["existing_limit"] == nil ? "n" : "existing_limit") : nil
   }
 }

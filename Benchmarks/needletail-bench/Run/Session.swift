@@ -147,6 +147,10 @@ extension JSONLine {
       if !dataset.valueSizes.isConstant { add("value_sizes", dataset.valueSizes.name) }
       return
     }
+    if dataset.source == .existing {
+      add("existing_prefix", dataset.keyPrefix)
+      add("existing_limit", Int(dataset.count))
+    }
     if case .file(let path) = dataset.source, path != "-" { add("data_file", (path as NSString).lastPathComponent) }
     add("data_hash", String(table.hash, radix: 16))
     guard table.skipped > 0 else { return }
