@@ -64,6 +64,13 @@ struct TopologyTests {
     #expect(line.takesMore)
   }
 
+  @Test(arguments: [([40, 50, 60, 75], false), ([40, 60, 80, 100], true)] as [([UInt64], Bool)])
+  func aRiseWithinTheSpreadOfRoundTripsIsNoBacklog(_ lowest: [UInt64], _ isGrowing: Bool) {
+    var trend = BacklogTrend(length: 400, spread: 40)
+    for (quarter, latency) in lowest.enumerated() { trend.record(due: 100 * UInt64(quarter), latency: latency) }
+    #expect(trend.isGrowing == isGrowing)
+  }
+
   @Test(arguments: [(0, false), (49_000, false), (51_000, true)])
   func theRelayIsLateIfItAddsOverATenthOfTheDelay(_ lateness: UInt64, _ isLate: Bool) {
     var timing = RelayTiming()

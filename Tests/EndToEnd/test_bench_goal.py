@@ -40,6 +40,7 @@ def test_a_matrix_judges_its_fixed_rates(bench: Bench) -> None:
     ([{"slow": 20}, {}, {}], "met +above the limit in 1 of 3 repetitions"),
     ([{"slow": 100}, {}, {}], "missed"),
     ([{"saturated": True}] * 3, "missed +saturated"),
+    ([{"saturated": True, "depth_bound": True}] * 3, "no verdict +depth-bound"),
     ([{"errors": 1}, {}, {}], "missed +1 error"),
     ([{"count": 100}] * 3, "no verdict +needs 1,000 requests in total"),
     ([{"count": 100, "slow": 3}] * 3, "no verdict .*"),
@@ -53,9 +54,12 @@ def test_verdict_covers_the_requests_of_all_repetitions(bench: Bench, repetition
 TWO = [row for rep in (1, 2, 3) for row in (judged("quick", rep), judged("<i>slow", rep, slow=50))]
 
 
-def test_json_has_the_verdict_in_the_rows_of_its_percentile(bench: Bench) -> None:
-    rows = json.loads(bench.report(TWO, "--format json"))["results"]
-    assert [(row["configuration"], row["metric"], row["goal"]) for row in rows if row["goal"]] == [("quick", "p99", "met"), ("<i>slow", "p99", "missed")]
+@pytest.mark.parametrize("options", ["", "--percentiles 50"])
+def test_json_has_a_row_for_each_verdict(bench: Bench, options: str) -> None:
+    rows = json.loads(bench.report([*TWO, judged("few", 1, count=100)], f"--format json {options}"))["results"]
+    assert len({tuple(row) for row in rows}) == 1
+    assert [(row["configuration"], row["verdict"]) for row in rows if row["metric"] == "goal"] == [
+        ("quick", "met"), ("<i>slow", "missed"), ("few", "no verdict")]
 
 
 def test_page_has_the_verdicts(page: Page) -> None:  # noqa: F811

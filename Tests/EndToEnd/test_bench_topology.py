@@ -48,6 +48,12 @@ def test_a_distant_leader_costs_puts_two_round_trips_also_after_a_restart(bench:
     assert [round_trips(row) for row in run.rows] == [2] and len(bench.starts()) == 6
 
 
+def test_a_load_with_too_few_slots_does_not_blame_the_server(bench: Bench) -> None:
+    run = bench.server(f"--with 'one=needletail {STABLE_ELECTIONS}' --members 3 --rtt 100ms --loads 1x2 --rates 100 --seconds 0.3 --within p50=150ms")
+    assert run.values("depth_bound") == [True] and "too few requests in flight" in run.text
+    assert re.search("no verdict +depth-bound", run.text), run.text
+
+
 def test_the_relay_listens_on_loopback_and_ends_with_the_benchmark(bench: Bench) -> None:
     with bench.running(f"--with 'one=needletail {STABLE_ELECTIONS}' --members 3 --rtt 2ms"):
         ports = [int(port) for port in re.findall(r"--initial-advertise-peer-urls http://127.0.0.1:(\d+)", bench.log.read_text())]
@@ -79,6 +85,7 @@ def test_a_measurement_during_which_the_leader_moved_is_rejected(bench: Bench) -
     ({"configuration": "server: needletail, members: 2+1, leader: follower"}, "line 3: 'leader' has the invalid value"),
     ({"configuration": "server: needletail, members: 4+4"}, "line 3: 'members' has the invalid value '4+4'"),
     ({"configuration": "server: needletail, members: 3, rtt: 60"}, "line 3: 'rtt' has the invalid value '60': expected a time with its unit"),
+    ({"configuration": "server: needletail, members: 2+1, rtt: 60ms/1ms"}, "line 3: 'rtt' has the invalid value '60ms/1ms'"),
     ({"configuration": "server: needletail, rtt: 20ms"}, "line 3: 'rtt' is the round trip between members"),
     ({"configuration": "server: redis, rtt: 20ms"}, "it needs needletail or etcd"),
     ({"configuration": "server: needletail, members: 3, rtt: 1ms/60ms"}, "line 3: 'rtt' has a time between sites, but there is one site"),
@@ -126,9 +133,10 @@ DELAYED = [row for rep in (1, 2, 3) for row in (delayed("leader", rep, 20, 30), 
 def test_report_has_the_round_trips_of_gets_and_puts(bench: Bench) -> None:
     text = bench.report(DELAYED)
     assert re.search(r"\n  leader +100/s +20 ms +1\.00 +20 ms +1\.00 +(29\.9|30) ms +1\.50 ", text), text
-    assert re.search(r"\n  <b>follower .* 2\.00 .* 2\.50 .*relay late in 1 of 3", text) and "! The relay was late" in text
+    assert re.search(r"\n  <b>follower .* 2\.00 .* 2\.50 .*relay late in 1 of 3", text) and "! The relay was late for <b>follower: a round trip of 20 ms took up to 20.1 ms" in text
     rows = json.loads(bench.report(DELAYED, "--format json"))["results"]
     assert sorted((row["operation"], row["round_trips"]) for row in rows if row["metric"] == "p50") == [("get", 1), ("get", 2), ("put", 1.5), ("put", 2.5)]
+    assert re.search(r"\n  leader +20ms +100/s", bench.report([*DELAYED, delayed("far", 1, 60, 70, rtt="60ms", rtt_ns=60e6)]))
     assert "RTT" not in bench.report([result("plain", 1, [1e6] * 100)])
 
 

@@ -101,6 +101,7 @@ package final class ServerCluster: MeasuredServer {
     access.addresses = try (endpoint.map(group.endpoints) ?? replicas).map(\.clientAddress)
     access.fallbacks = (endpoint == nil ? replicas : members).map(\.clientAddress)
     access.isSerializable = setup.server.reads == .serializable
+    access.roundTrip = setup.server.topology.delays.longest
     if name == .needletailLocal, endpoint == nil { access.localDirectory = replicas[0].dataDirectory }
     access.user = setup.server.auth ? user : nil
     return try access.authenticated()

@@ -52,19 +52,22 @@ package enum MemberChoice: Hashable, Sendable, CustomStringConvertible {
 /// The round-trip times between members, in nanoseconds.
 package struct RoundTrips: Hashable, Sendable, CustomStringConvertible {
   package static let none = RoundTrips(withinSite: 0, betweenSites: 0)
-  package static let expected = "a time with its unit, up to 2s, such as 20ms; or 1ms/60ms for within and between sites"
+  package static let expected =
+    "a time with its unit, up to 2s, such as 20ms; or 1ms/60ms for within a site and, no shorter, between sites"
 
   package let withinSite: UInt64
   package let betweenSites: UInt64
 
   init(withinSite: UInt64, betweenSites: UInt64) { (self.withinSite, self.betweenSites) = (withinSite, betweenSites) }
 
-  package var longest: UInt64 { max(withinSite, betweenSites) }
+  package var longest: UInt64 { betweenSites }
 
   /// `20ms` or `1ms/60ms`
   package init?(_ text: String) {
     let times = text.components(separatedBy: "/").map { Self.time($0.trimmingCharacters(in: .whitespaces)) }
-    guard times.count <= 2, let within = times[0], let between = times[times.count - 1] else { return nil }
+    guard times.count <= 2, let within = times[0], let between = times[times.count - 1], within <= between else {
+      return nil
+    }
     self.init(withinSite: within, betweenSites: between)
   }
 

@@ -75,6 +75,7 @@ final class LoadClient<Wire: ServerWire> {
   }
 
   var connectionCount: Int { links.count }
+  var roundTrip: UInt64 { access.roundTrip }
 
   /// The requests in flight.
   var pending: [Slot] { links.flatMap { $0.slots.compactMap { $0 } } }

@@ -13,12 +13,15 @@ package struct OpenResult {
   package var late = makeLatencies()
   /// The backlog kept growing. Latencies then depend on the length of the run rather than on the server's speed.
   package var isSaturated = false
+  /// Requests waited for a free slot, because the round trips between the members kept the slots busy.
+  package var isDepthBound = false
 
   package mutating func add(_ other: OpenResult) {
     offered += other.offered
     outstanding += other.outstanding
     late.add(other.late)
     isSaturated = isSaturated || other.isSaturated
+    isDepthBound = isDepthBound || other.isDepthBound
   }
 }
 
@@ -27,9 +30,11 @@ package struct OpenResult {
 /// stall the backlog shrinks.
 package struct BacklogTrend {
   private let length: UInt64
+  /// By how much the lowest latency can vary without a backlog.
+  private let spread: UInt64
   private var fastest = [UInt64](repeating: .max, count: 4)
 
-  init(length: UInt64) { self.length = length }
+  init(length: UInt64, spread: UInt64 = 0) { (self.length, self.spread) = (length, spread) }
 
   var lowestLatency: UInt64? { fastest.min().flatMap { $0 == .max ? nil : $0 } }
 
@@ -43,6 +48,7 @@ package struct BacklogTrend {
   /// the server's capacity causes that rise.
   var isGrowing: Bool {
     !fastest.contains(.max) && (1...3).allSatisfy { fastest[$0] > fastest[$0 - 1] + length / 4 * 3 / 100 }
+      && fastest[3] > fastest[0] + spread
   }
 }
 
@@ -116,6 +122,7 @@ struct OpenLoop<Wire: ServerWire> {
   private var trend: BacklogTrend
   private var result: LoadResult
   private var open = OpenResult()
+  private var hasRunOutOfSlots = false
   var waiting = Waiting.polling
 
   init(_ client: LoadClient<Wire>, rate: Double, nanoseconds length: UInt64, seed: UInt64, interval: UInt64?) {
@@ -123,7 +130,8 @@ struct OpenLoop<Wire: ServerWire> {
     self.length = length
     rng = Rng(seed: ~seed)
     free = (0..<client.connectionCount).flatMap { number in (0..<client.depth).map { (number, $0) } }
-    trend = BacklogTrend(length: max(1, length))
+    // Depending on the rounds in flight when it arrives, a read at a follower waits up to two round trips longer.
+    trend = BacklogTrend(length: max(1, length), spread: 2 * client.roundTrip)
     schedule = Schedule(rate: rate, nanoseconds: length, seed: seed)
     result = LoadResult(start: schedule.start, interval: interval)
   }
@@ -152,6 +160,10 @@ struct OpenLoop<Wire: ServerWire> {
       if waiting == .yielding { sched_yield() }
       result.polling_ns += nanoseconds() &- now
     }
+    // Little's law: the requests that even the lowest latency keeps in flight.
+    let inFlight = Double(open.offered) * Double(trend.lowestLatency ?? 0) / Double(max(1, length))
+    open.isDepthBound =
+      client.roundTrip > 0 && hasRunOutOfSlots && 2 * inFlight >= Double(client.connectionCount * client.depth)
     result.finish(open, trend, schedule)
     return result
   }
@@ -190,6 +202,7 @@ struct OpenLoop<Wire: ServerWire> {
       used.append(number)
       sent += 1
     }
+    hasRunOutOfSlots = hasRunOutOfSlots || sent < backlog.count
     for number in used { try client.flush(number) }
     used.removeAll(keepingCapacity: true)
     guard sent > backlog.count / 2 else { return }

@@ -40,6 +40,8 @@ package struct ServerAccess: Sendable {
   var isSerializable = false
   package var user: Credentials?
   var token: String?
+  /// The longest simulated round trip between the members, in nanoseconds.
+  var roundTrip: UInt64 = 0
   /// The data directory of a replica whose store the measured gets read without a socket.
   var localDirectory: String?
 

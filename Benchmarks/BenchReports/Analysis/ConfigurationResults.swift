@@ -120,7 +120,7 @@ struct ConfigurationResults {
   /// Caveats about the results, such as `client-bound` or `3 errors`.
   var caveats: [String] {
     (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
-      + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats + relayCaveats
+      + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats + networkCaveats
   }
 
   /// The longest round trip between the members, in nanoseconds. Nil without a delay.
@@ -132,9 +132,14 @@ struct ConfigurationResults {
     return (latency / roundTrip * 100).rounded() / 100
   }
 
-  var relayCaveats: [String] {
+  /// `rtt 1ms/60ms`. Empty without a delay.
+  var delay: String { lines.first?.networkPhrases[0].sanitized ?? "" }
+
+  var isDepthBound: Bool { lines.contains { $0.fields.flag("depth_bound") == true } }
+
+  var networkCaveats: [String] {
     let late = lines.count { $0.fields.flag("relay_late") == true }
-    return late > 0 ? ["relay late" + share(late)] : []
+    return (isDepthBound ? ["depth-bound"] : []) + (late > 0 ? ["relay late" + share(late)] : [])
   }
 
   /// Caveats for a background load that missed its rate, and for searches that the server did not limit.

@@ -35,6 +35,7 @@ struct Goal {
         participant: results, value: series?.value, outcome: outcome,
         note: (notes + results.caveats).joined(separator: ", "))
     }
+    if results.isDepthBound, series?.value ?? .infinity > limit.nanoseconds { return entry(.unknown) }
     // A failed request has no latency, and a lighter load than was asked for proves nothing.
     if results.fellBehind { return entry(.missed, ["saturated" + results.share(results.behind)]) }
     if results.errors > 0 || results.missesBackgroundRate { return entry(.missed) }
@@ -73,9 +74,19 @@ extension Analysis {
     }
   }
 
-  /// `met` or `missed`, for the rows of a ranking by the goal's percentile. Nil for other rankings.
-  func goalVerdict(_ ranking: Ranking, _ participant: ConfigurationResults) -> String? {
-    goals.first { $0.load == ranking.load && $0.limit.figure == ranking.figure }?.entries
-      .first { $0.participant.label == participant.label }?.outcome.rawValue
+  /// The rows of the rankings, and then one with the metric `goal` for each verdict.
+  var allRows: [ResultTable.Row] {
+    let ranked = rankings.flatMap(rows)
+    let judged = goals.flatMap { goal in
+      goal.entries.map { entry -> ResultTable.Row in
+        [
+          .text("load", title(of: goal)), .text("metric", "goal"), .text("configuration", entry.participant.label),
+          .number("value", entry.value, goal.limit.figure.text), .data("unit", goal.limit.figure.unit),
+          .text("verdict", entry.outcome.rawValue), .text("note", entry.note),
+        ]
+      }
+    }
+    guard let template = ranked.first else { return judged }
+    return ranked + judged.map { row in template.map { cell in row.first { $0.key == cell.key } ?? cell.blank } }
   }
 }

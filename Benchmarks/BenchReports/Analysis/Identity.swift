@@ -69,8 +69,11 @@ extension ResultLine {
 
   /// The contents of the input files.
   var inputs: [String: String] {
-    ["data": (fields["data_hash"] as? String).map { "records " + $0 }, "workload": fields["mix"] as? String]
-      .compactMapValues { $0 }
+    [
+      "data": (fields["data_hash"] as? String).map { "records " + $0 }, "workload": fields["mix"] as? String,
+      "prefix": (fields["existing_prefix"] as? String).map { "prefix " + $0 },
+    ]
+    .compactMapValues { $0 }
   }
 
   var conditions: [String: Any] { fields["conditions"] as? [String: Any] ?? [:] }

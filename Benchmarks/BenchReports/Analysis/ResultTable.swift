@@ -15,6 +15,15 @@ struct ResultTable {
     /// The content in CSV and JSON. Nil if these formats omit the cell.
     let value: Value?
 
+    /// A cell of the same column without content.
+    var blank: Cell {
+      switch value {
+      case .text: .text(key, "")
+      case .number: Cell(key: key, shown: "", value: .number(nil))
+      case nil: Cell(key: key, shown: "", value: nil)
+      }
+    }
+
     static func text(_ key: String, _ text: String) -> Cell { Cell(key: key, shown: text, value: .text(text)) }
 
     static func data(_ key: String, _ text: String) -> Cell { Cell(key: key, shown: "", value: .text(text)) }

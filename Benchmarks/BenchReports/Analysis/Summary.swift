@@ -13,6 +13,7 @@ extension Analysis {
     }
     var table = ResultTable(rows: blocks.flatMap { $0 })
     table.hidden = configurations.count > 1 ? [] : ["ratio"]
+    if hasOneDelay { table.hidden.insert("rtt") }
     var rows = table.aligned.map { "  " + $0 }[...]
     var lines = judged.isEmpty ? [] : [heading, "", rows.removeFirst()]
     for ((load, ranking), block) in zip(judged, blocks) {
@@ -70,7 +71,8 @@ extension Analysis {
       ? ["only " + counted(JSONLine.figure(results.samples), "sample")] : []
     let sampled = results.isSampled && value(.p50) != nil ? ["sampled latencies"] : []
     return [
-      .text("configuration", results.label), cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
+      .text("configuration", results.label), .text("rtt", String(results.delay.trimmingPrefix("rtt "))),
+      cell("capacity", .capacity), cell("rate", .rate), cell("p50", .p50),
       trips("p50 RTTs", value(.p50)), cell("p99", .p99), trips("p99 RTTs", value(.p99)),
       .number("put p50", puts, Metric.p50.text), trips("put RTTs", puts), cell("read/op", .diskReads),
       cell("server CPU", .cpu),

@@ -104,7 +104,7 @@ extension Analysis {
 
   private func table(_ ranking: Ranking) -> ResultTable {
     var table = ResultTable(rows: rows(ranking))
-    table.hidden = ["load", "metric", "baseline", "repetitions", "latencies", "goal"]
+    table.hidden = ["load", "metric", "baseline", "repetitions", "latencies"]
     table.hidden.formUnion(hasSeveralConfigurations ? [] : ["ratio"])
     let isMerged = ranking.places.allSatisfy(\.series.isMerged) && ranking.figure.isLatency
     let isSampled = ranking.places.contains(where: \.participant.isSampled)
@@ -123,7 +123,6 @@ extension Analysis {
       let (place, participant) = (places.first { $0.label == label }, participant(ranking.load, label))
       let verdict = place.map(ranking.word) ?? ranking.missing.first { $0.label == label }?.why
       let roundTrips = figure.isLatency ? participant?.roundTrips(place?.series.value) : nil
-      let goal = participant.flatMap { goalVerdict(ranking, $0) }
       return [
         .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
         .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
@@ -138,12 +137,12 @@ extension Analysis {
         .text(
           "note",
           ((participant?.isClientBound == true ? ["client-bound"] : [])
-            + (participant.map { $0.loadCaveats + $0.relayCaveats } ?? [])).joined(
+            + (participant.map { $0.loadCaveats + $0.networkCaveats } ?? [])).joined(
               separator: ", ")),
         .data("operation", participant?.lines.first?.operation.sanitized ?? ""),
         .number("machine_pause_share", pauseShare(of: participant?.lines ?? [])) { _ in "" },
         .text("latencies", participant?.isSampled == true ? "sampled" : ""),
-        .number("round_trips", roundTrips) { _ in "" }, .text("goal", goal ?? ""),
+        .number("round_trips", roundTrips) { _ in "" },
       ]
     }
   }

@@ -32,9 +32,6 @@ extension Analysis {
       affected { !$0.loadCaveats.isEmpty }.map {
         "These results do not show the requested load or the server's limit: \($0)."
       },
-      affected { !$0.relayCaveats.isEmpty }.map {
-        "The relay was late by more than a tenth of a delay: \($0). Use an idle machine, a lower load or a longer 'rtt'."
-      },
       rankings.contains(where: \.isPaused)
         ? "Pauses of the machine could explain some results, which get no verdict. Pauses by configuration: \(pauseShares)."
         : nil,
@@ -51,7 +48,7 @@ extension Analysis {
     let handicaps = results.lines.compactMap { line in
       (line.fields["handicap"] as? String).map { "\(line.label): \($0), which is slower." }
     }
-    return found.compactMap { $0 } + coldWarnings + missingPercentiles
+    return found.compactMap { $0 } + networkWarnings + coldWarnings + missingPercentiles
       + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
   }
 

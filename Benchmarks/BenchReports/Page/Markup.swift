@@ -36,7 +36,7 @@ struct SeriesStyles {
   /// The CSS classes: `r3` is hidden when the user hides the configuration with index 3, and `k3` sets its color.
   func classes(_ label: String) -> String { "r\(index(label)) k\(index(label) % 8)" }
 
-  static func shape(_ index: Int) -> Int { (index + index / 8) % 6 }
+  static func shape(_ index: Int) -> Int { (index % 8 + index / 8) % 6 }
 
   func mark(_ label: String) -> String {
     "<svg class=\"m\" viewBox=\"-8 -8 16 16\" aria-hidden=\"true\"><use href=\"#s\(Self.shape(index(label)))\"/></svg>"

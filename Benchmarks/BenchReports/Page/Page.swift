@@ -96,12 +96,11 @@ struct Page {
     <a class="skip" href="#answer">Skip to the result</a>
     <div class="bar"><div><span>\(analysis.title.markup)</span><fieldset id="show" class="live"><legend class="sr">Configurations to show</legend>\(checks)</fieldset></div></div>
     <main\(looks.order.count > 1 ? "" : " class=\"alone\"")>
-    <section id="answer" aria-labelledby="q"><h1 id="q">\(question.markup)</h1>
-    <p class="sub" id="conditions">\(analysis.conditions.markup)</p>
+    \(opening)
     <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
     <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
     <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>
-    \(GoalMarkup(analysis: analysis, looks: looks).text)\(RoundTripMarkup(analysis: analysis, looks: looks).text)\(engine)\(sweep)\(charts)\(timeline)\(matrix)
+    \(engine)\(sweep)\(charts)\(timeline)\(matrix)
     <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(EnvironmentMarkup(analysis: analysis).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
     <div class="tools live"><label class="versus">Compare <select id="by"></select></label><label class="versus">with <select id="base"></select></label>
@@ -110,6 +109,19 @@ struct Page {
     </main>
 
     """
+  }
+
+  /// Ends inside the section of the ranking. Goals and round trips come before it, because they answer the question.
+  private var opening: String {
+    let title = """
+      <h1 id="q">\(question.markup)</h1>
+      <p class="sub" id="conditions">\(analysis.conditions.markup)</p>
+      """
+    let answers =
+      GoalMarkup(analysis: analysis, looks: looks).text + RoundTripMarkup(analysis: analysis, looks: looks).text
+    if answers.isEmpty { return "<section id=\"answer\" aria-labelledby=\"q\">" + title }
+    return "<div id=\"answer\">\(title)\(answers)</div>\n"
+      + "<section class=\"fig\" aria-labelledby=\"h-k\"><h2 id=\"h-k\">Ranking</h2>"
   }
 
   private var question: String {

@@ -90,7 +90,8 @@ extension ConfigurationResults {
   /// The notes below the configuration's name.
   var notesMarkup: String {
     let parts =
-      (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + (isSampled ? ["sampled latencies"] : [])
+      (isFloor ? ["limit"] : reads.isEmpty ? [] : [reads.markup]) + (delay.isEmpty ? [] : [delay.markup])
+      + (isSampled ? ["sampled latencies"] : [])
       + caveats.map { "<mark>\($0)</mark>" }
     return parts.isEmpty ? "" : " <small class=\"note\">\(parts.joined(separator: ", "))</small>"
   }

@@ -51,7 +51,7 @@ package struct ReportCommand: ParsableCommand {
       let text = analysis.terminal
       print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
     } else {
-      ResultTable(rows: analysis.rankings.flatMap(analysis.rows)).write(
+      ResultTable(rows: analysis.allRows).write(
         format, heading: analysis.heading, notes: analysis.warnings)
     }
   }

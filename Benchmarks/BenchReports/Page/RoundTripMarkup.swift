@@ -15,7 +15,7 @@ struct RoundTripMarkup {
     return """
       <section class="fig" id="round-trips" aria-labelledby="h-r"><h2 id="h-r">Latency in round trips</h2>
       <p class="sub">Each latency is divided by the longest round trip between the configuration's members. The dark bar is the \
-      median, and the light one p99. The lines mark 0, 1, 2 and 3 round trips, where the bars end.</p>
+      median, and the light one p99. The lines mark 0, 1, 2 and 3 round trips, and an arrow marks a longer bar. Each client is next to its member.</p>
       <div class="tables">\(tables.joined())</div></section>
       """
   }
@@ -28,9 +28,9 @@ struct RoundTripMarkup {
     let rows = delayed.map { one in
       let (p50, p99) = one.fellBehind ? (nil, nil) : (one.shownValue(.p50), one.shownValue(.p99))
       let puts = hasPuts ? [analysis.backgroundPuts(results.load, one.label)?.shownValue(.p50)] : []
-      let notes = (one.fellBehind ? ["saturated"] : []) + one.caveats
-      let note =
-        notes.isEmpty ? "" : " <small class=\"note\"><mark>\(notes.joined(separator: ", ").markup)</mark></small>"
+      let caveats = ((one.fellBehind ? ["saturated"] : []) + one.caveats).map { "<mark>\($0.markup)</mark>" }
+      let notes = (analysis.hasOneDelay ? [] : [one.delay.markup]) + caveats
+      let note = notes.isEmpty ? "" : " <small>\(notes.joined(separator: ", "))</small>"
       return """
         <tr class="\(looks.classes(one.label))"><th scope="row">\(looks.name(one.label))\(note)\
         <div class="trips" aria-hidden="true">\(bar("i", one.roundTrips(p99)))\(bar("b", one.roundTrips(p50)))</div></th>
@@ -55,6 +55,6 @@ struct RoundTripMarkup {
   private func bar(_ element: String, _ trips: Double?) -> String {
     guard let trips else { return "" }
     let width = JSONLine.figure((min(1, trips / Self.scale) * 1_000).rounded() / 10)
-    return "<\(element) style=\"width:\(width)%\"></\(element)>"
+    return "<\(element)\(trips > Self.scale ? " class=\"cut\"" : "") style=\"width:\(width)%\"></\(element)>"
   }
 }

@@ -23,7 +23,8 @@ extension BackgroundLoad {
     guard let axes = try axes(settings) else { return nil }
     guard Set(axes.map { $0[0].unit }).count == axes.count else {
       throw settings.error(
-        "beside", "names a test twice: give it a list of rates, such as put@1k/5k or 'rate: [1k, 5k]'")
+        "beside",
+        "names a test twice: give it a list of rates or endpoints, such as put@1k/5k, put@1k@a/b or 'rate: [1k, 5k]'")
     }
     guard axes.count <= axesMax, axes.reduce(1.0, { $0 * Double($1.count) }) <= Double(combinationsMax) else {
       throw settings.error("beside", "may have \(axesMax) loads and \(combinationsMax) combinations of rates at most")

@@ -80,7 +80,8 @@ struct ServerMatrix: Suite {
       let series = load.interval.map { " in intervals of \(duration(UInt64($0 * 1e9)))" } ?? ""
       let count = load.repetitions * (serversUnderTest.count - load.without.count)
       plan.add(
-        "\(load.name), \(load.isSearch ? "a search in steps of " : "")\(JSONLine.figure(load.seconds)) s\(series)",
+        "\(load.name), \(load.isSearch ? "a search in steps of " : "")\(JSONLine.figure(load.seconds)) s\(series)"
+          + (load.goal.map { ", goal: \($0.title)" } ?? ""),
         measurements: count)
     }
     return plan

@@ -23,7 +23,8 @@ final class Settings {
     "shape key-size value-size": "generated records, without 'data-file' or 'existing'",
     "data-file": "no 'existing'", "dir": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
-    "tls auth members rtt leader replicas endpoint socket memory":
+    "rtt leader": "members of needletail or etcd that the benchmark starts",
+    "tls auth members replicas endpoint socket memory":
       "a server that the benchmark starts; a target has TLS with https://",
     "operations": "engines and a YCSB workload",
     "reads": "needletail or etcd",

@@ -72,7 +72,8 @@ extension Setup<ServerName> {
       vary(\.tls, hasCertificateFlags ? [true] : tls) { $0 ? "TLS" : "plaintext" }
       vary(\.auth, try settings.values("auth", "yes or no", parseBoolean)) { $0 ? "auth" : "no auth" }
       vary(\.endpoint, try settings.values("endpoint", MemberChoice.expected, MemberChoice.init)) {
-        if case .site = $0 { "endpoint \($0)" } else { "\($0)" }
+        // `a` or `leader a leader` would not say what is meant.
+        Site(name: "\($0)") != nil || settings.has("leader") ? "endpoint \($0)" : "\($0)"
       }
       vary(\.socket, try settings.choices("socket")) { $0 == .tcp ? "TCP" : "Unix socket" }
       vary(\.memory, try settings.values("memory", "a size such as 256MiB", parseBytes)) { readable(bytes: $0 ?? 0) }

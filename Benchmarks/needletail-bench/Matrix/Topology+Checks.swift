@@ -79,6 +79,10 @@ extension Matrix {
     for setup in servers where seen.insert(["\(setup.server.topology.delays)"] + setup.words).inserted {
       if let warning = setup.timeoutWarning { warnings.append(warning) }
     }
+    let topologies = servers.map(\.server.topology)
+    if topologies.contains(where: \.isPlaced), !topologies.contains(where: \.hasDelay) {
+      warnings.append("the sites have no distance between them: add 'rtt', such as 1ms/60ms")
+    }
     // A request may wait for two round trips. Too few slots would look like a saturated server.
     let wait = 2 * Double(servers.map(\.server.topology.delays.longest).max() ?? 0) / 1e9
     for load in loads where load.isOpen {

@@ -133,6 +133,7 @@ extension ServerSuite {
       line.add("offered", open.offered)
       line.add("unanswered", open.outstanding)
       line.add("saturated", open.isSaturated)
+      if open.isDepthBound { line.add("depth_bound", true) }
       line.add("late_hdr", open.late.encoded)
     }
     line.add("requests", result.requests)

@@ -53,7 +53,8 @@ extension ServerDriver.ServerMeasurement {
     guard isSaturated || limit.percentile(of: result.latencies) > limit.nanoseconds else { return .met }
     if isPaused(load, at: [limit.figure]) { return .paused }
     let isLate = result.open.map { limit.percentile(of: $0.late) > limit.nanoseconds / 2 } ?? false
-    let limiter: CapacitySearch.Limiter = isClientBound || isLate ? .client : .server
+    let limiter: CapacitySearch.Limiter =
+      isClientBound || isLate || result.open?.isDepthBound == true ? .client : .server
     return isSaturated ? .saturated(limiter) : .exceeded(limiter)
   }
 }

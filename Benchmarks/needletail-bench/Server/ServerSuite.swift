@@ -115,6 +115,7 @@ final class ServerSuite {
       result.errors > 0 ? "\(result.errors) errors" : nil,
       result.misses > 0 ? "\(result.misses) misses" : nil,
       measurement.isClientBound ? "(client-bound: raise client-threads)" : nil,
+      result.open?.isDepthBound == true ? "(depth-bound: raise connections or depth)" : nil,
       longestPause.map { "(the machine paused for up to \(duration($0)))" },
       measurement.network?.relay?.isLate == true ? "(the relay was late)" : nil,
       result.reachedWriteLimit ? "(stopped at the write limit)" : nil,

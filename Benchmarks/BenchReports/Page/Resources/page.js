@@ -32,7 +32,7 @@ const latencyName = by => by === 'p50' ? 'Median latency' : `The ${by.replace(/^
 
 const isShown = i => !hidden.has(i)
 const colour = i => `k${i % 8}`
-const mark = (i, x, y, isOpen) => `<use href="#s${(i + Math.floor(i / 8)) % 6}" x="${x}" y="${y}" class="${colour(i)} ${isOpen ? 'open' : 'dot'}"/>`
+const mark = (i, x, y, isOpen) => `<use href="#s${(i % 8 + Math.floor(i / 8)) % 6}" x="${x}" y="${y}" class="${colour(i)} ${isOpen ? 'open' : 'dot'}"/>`
 const logarithmic = (low, high, from, to) => value => from + Math.log(value / low) / Math.log(high / low) * (to - from)
 const path = points => points.map(([x, y], i) => `${i ? 'L' : 'M'}${x.toFixed(1)} ${y.toFixed(1)}`).join('')
 function ticks(low, high) {
