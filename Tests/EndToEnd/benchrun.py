@@ -17,6 +17,12 @@ from report import written
 Row = dict[str, Any]
 
 
+def with_defaults(flags: str, defaults: dict[str, str]) -> str:
+    """Adds only the defaults that `flags` lacks, because the benchmark measures every value of a repeated list."""
+    given = {word.partition("=")[0] for word in shlex.split(flags)}
+    return " ".join([*(f"{name} {value}" for name, value in defaults.items() if name not in given), flags])
+
+
 @dataclass
 class Run:
     rows: list[Row]
@@ -71,9 +77,7 @@ class Bench:
     def short(flags: str) -> str:
         """Flags in `flags` override the defaults here."""
         workload = {} if "--data-file" in flags or "--workload-file" in flags else {"--n": "50", "--tests": "get"}
-        defaults = {"--reps": "1", "--seconds": "0.05", "--loads": "2x2"} | workload
-        given = {word.partition("=")[0] for word in shlex.split(flags)}
-        return " ".join(["server", *(f"{name} {value}" for name, value in defaults.items() if name not in given), flags])
+        return "server " + with_defaults(flags, {"--reps": "1", "--seconds": "0.05", "--loads": "2x2"} | workload)
 
     def server(self, flags: str, status: int = 0, **variables: str) -> Run:
         return self.measure(self.short(flags), status, **variables)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from benchrun import Bench
+from benchrun import Bench, with_defaults
 from harness import Process, Server, eventually, free_port, prefix_end
 from harness.servers import debian_etcd
 
@@ -124,7 +124,8 @@ def start(programs: Path, tmp_path: Path) -> Iterator[Start]:
 
 def arguments(target: Target, flags: str) -> str:
     """Flags in `flags` override the defaults here."""
-    return f"server --target 127.0.0.1:{target.port} --protocol {target.protocol} --n 200 --reps 1 --seconds 0.05 --loads 4x8 --dir . {flags}"
+    defaults = {"--n": "200", "--reps": "1", "--seconds": "0.05", "--loads": "4x8"}
+    return f"server --target 127.0.0.1:{target.port} --protocol {target.protocol} --dir . {with_defaults(flags, defaults)}"
 
 
 def measure(bench: Bench, target: Target, flags: str = "", status: int | None = 0) -> tuple[list[Any], str]:
