@@ -17,7 +17,7 @@ struct RewrittenArguments {
   /// The parser collects these itself.
   private static let repeatable = ["with", "filter", "target"]
 
-  /// These name what is measured, so whoever gives two expects results for both.
+  /// These name what is measured, so a user who gives two expects results for both.
   private static let subjects = ["prefix", "data-file", "workload-file", "against", "within"]
 
   private struct Option {

@@ -76,6 +76,17 @@ struct RelayTests {
     #expect(rig.receive(1, at: 0).isEmpty && rig.relay.hasMetStrangers)
   }
 
+  @Test func bothWaysOfFindingASocketGiveItsInode() throws {
+    let rig = try Rig(rtt: "10ms")
+    var status = stat()
+    fstat(rig.sockets[0], &status)
+    let (source, destination) = (UInt16(nt_local_port(rig.sockets[0])), rig.relay.ports[1])
+    // The table can skip a socket while other processes open theirs.
+    #expect((0..<10).contains { _ in SocketOwner.listedInode(from: source, to: destination) == "\(status.st_ino)" })
+    // Some kernels are built without socket diagnostics.
+    #expect(SocketOwner.diagnosedInode(from: source, to: destination).map { ino_t($0) == status.st_ino } != false)
+  }
+
   @Test func aDescendantsSocketBelongsToItsMember() throws {
     let rig = try Rig(rtt: "10ms")
     let inode = try #require(SocketOwner.inode(from: UInt16(nt_local_port(rig.sockets[0])), to: rig.relay.ports[1]))

@@ -1,7 +1,7 @@
 // Delays the traffic between the members of a cluster. Each member advertises one of the relay's ports as its peer URL.
 //
 // The relay is two threads of the benchmark, so it needs no privileges and cannot outlive it. One delivers bytes. The
-// other accepts connections, because finding out who has dialed takes milliseconds.
+// other accepts connections, because finding out who has dialed can take milliseconds.
 import CNeedletail
 import Glibc
 import NeedletailThreads
@@ -158,6 +158,8 @@ final class Relay: @unchecked Sendable {
     var isOpen = false
     for pause in [0, 1_000, 10_000] as [useconds_t] {
       usleep(pause)
+      // A member that has given up dials again. Time spent on its old connections would only make it give up again.
+      guard !Self.isClosedByPeer(accepted) else { return nil }
       let inode = SocketOwner.inode(from: address.sin_port.bigEndian, to: ports[member])
       isOpen = inode != nil
       let processes = state.withLock { $0.processes }
@@ -165,5 +167,11 @@ final class Relay: @unchecked Sendable {
     }
     if isOpen { state.withLock { $0.strangers += 1 } }
     return nil
+  }
+
+  private static func isClosedByPeer(_ socket: Int32) -> Bool {
+    // POLLRDHUP, which Glibc's module does not export.
+    var polled = pollfd(fd: socket, events: 0x2000, revents: 0)
+    return poll(&polled, 1, 0) > 0
   }
 }

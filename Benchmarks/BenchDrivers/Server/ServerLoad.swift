@@ -26,7 +26,7 @@ package struct ServerLoad {
   package var background: [BackgroundLoad] = []
   /// If set, the load is a capacity search, or one step of it if `rate` is set too.
   package var latencyLimit: LatencyLimit?
-  /// What the report judges the latencies at a fixed rate by. It does not change the measurement.
+  /// The limit with which the report compares the latencies at a fixed rate. It does not change the measurement.
   package var goal: LatencyLimit?
   package var clientThreads = 1
   /// The server is restarted before each measurement.

@@ -45,7 +45,7 @@ struct ConfigurationResults {
     return series
   }
 
-  /// Unlike `series`, also a percentile of too few requests. Whoever shows one must show their number too.
+  /// Unlike `series`, also a percentile of too few requests. The caller must show their number too.
   func shownValue(_ figure: Metric) -> Double? {
     series(figure)?.value ?? figure.slower.flatMap { latencies?.value(slower: $0, of: Array(lines.indices)) }
   }

@@ -24,11 +24,11 @@ struct Goal {
     guard results.load.target != nil, !results.load.isBackground else { return [] }
     let texts = results.participants.flatMap(\.lines).map { $0.fields.text("goal") }.distinct
     return texts.compactMap(LatencyLimit.init).map { limit in
-      Goal(load: results.load, limit: limit, entries: results.participants.map { judge($0, limit) })
+      Goal(load: results.load, limit: limit, entries: results.participants.map { evaluate($0, limit) })
     }
   }
 
-  private static func judge(_ results: ConfigurationResults, _ limit: LatencyLimit) -> Entry {
+  private static func evaluate(_ results: ConfigurationResults, _ limit: LatencyLimit) -> Entry {
     let series = results.fellBehind ? nil : results.series(limit.figure)
     func entry(_ outcome: Outcome, _ notes: [String] = []) -> Entry {
       Entry(
@@ -77,7 +77,7 @@ extension Analysis {
   /// The rows of the rankings, and then one with the metric `goal` for each verdict.
   var allRows: [ResultTable.Row] {
     let ranked = rankings.flatMap(rows)
-    let judged = goals.flatMap { goal in
+    let verdicts = goals.flatMap { goal in
       goal.entries.map { entry -> ResultTable.Row in
         [
           .text("load", title(of: goal)), .text("metric", "goal"), .text("configuration", entry.participant.label),
@@ -86,7 +86,7 @@ extension Analysis {
         ]
       }
     }
-    guard let template = ranked.first else { return judged }
-    return ranked + judged.map { row in template.map { cell in row.first { $0.key == cell.key } ?? cell.blank } }
+    guard let template = ranked.first else { return verdicts }
+    return ranked + verdicts.map { row in template.map { cell in row.first { $0.key == cell.key } ?? cell.blank } }
   }
 }

@@ -11,7 +11,7 @@ extension Matrix {
       Set(labels).count == labels.count, "configuration names must be unique: " + labels.joined(separator: ", "))
     try require(
       ask.limit == nil || loads.contains(where: \.isOpen),
-      "'within' searches for a rate or judges a fixed one, so it needs servers and a load with 'loop: open'")
+      "'within' searches for a rate or sets a goal for a fixed one, so it needs servers and a load with 'loop: open'")
     for dataset in datasets where dataset.keySize != nil {
       try require(Dataset(shape: dataset.shape).hasComputedKeys, "the shape \(dataset.shape) takes no 'key-size'")
     }
