@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import ssl
 import os
 import socket
 import threading
@@ -165,7 +166,9 @@ def test_shutdown(launcher: Launcher) -> None:
 
 def test_tls(launcher: Launcher, ca: CA) -> None:
     node = launcher.node(scheme="https").start(*ca.issue("server", LOOPBACK).flags())
-    node.tls = ca.client()
+    # This client reads in one thread while another writes. With TLS 1.3, whose session tickets arrive at that moment, about one
+    # request in 300 then gets no response. A client with one thread is not affected.
+    node.tls = ca.client(version=ssl.TLSVersion.TLSv1_2)
     with open_socket(node.ready(), "watch") as client:
         assert ask(client, create_request={"key": b"a"})["result"]["created"]
         unary(node, "kv/put", {"key": b"a", "value": b"x" * 100_000})
