@@ -458,6 +458,34 @@ def judge(options, path):
     return word, time.monotonic() - started, done.stderr.strip()
 
 
+def without_unseen_writes(lines):
+    """Omits the calls without a response whose values no response contains. Such a call may never have taken effect, so an
+    order of the remaining calls is also an order of the whole history. The lack of one proves nothing."""
+    values = re.compile(r'"v\d+\.[^"]*"')
+    seen = {value for line in lines if ":type :ok" in line for value in values.findall(line)}
+    invoked, omitted = {}, set()
+    for number, line in enumerate(lines):
+        found = re.match(r"\{:process (\d+), .*:type :(invoke|info)", line)
+        if found and found[2] == "invoke":
+            invoked[found[1]] = number
+        elif found:
+            written = values.findall(lines[invoked[found[1]]])
+            if written and seen.isdisjoint(written):
+                omitted |= {invoked[found[1]], number}
+    return [line for number, line in enumerate(lines) if number not in omitted]
+
+
+def judge_recorded(options, path):
+    """Many writes without a response at one moment have more orders than the checker can try within its limits."""
+    word, seconds, said = judge(options, path)
+    if word != "unknown":
+        return word, seconds, said
+    with open(path) as whole, open(path + ".reduced", "w") as reduced:
+        reduced.writelines(without_unseen_writes(whole.readlines()))
+    is_linearizable = judge(options, path + ".reduced")[0] == "linearizable"
+    return "linearizable" if is_linearizable else word, seconds, said
+
+
 def tampered(lines):
     """Copies of the history that no store can have given: (name, lines)."""
     ok = re.compile(r":process (\d+), .*:type :ok, :revision (\d+)(.*)")
@@ -512,7 +540,7 @@ def run(report, programs, folder, options, rng):
             report.skip("full and stalled disks", str(error))
         store = Lone(programs, folder, options, rng) if options.members == 1 else Several(programs, folder, options, rng, disks, hosts)
         record(report, WithReplica(store, programs, folder, rng) if options.replica else store, options, rng, path)
-    word, seconds, said = judge(options, path)
+    word, seconds, said = judge_recorded(options, path)
     report.check(word == "linearizable", f"the history is linearizable ({seconds:.1f} s)", f"{word}: {said}\n{path}")
     report.check(report.in_time(seconds < 60), f"judged in seconds ({seconds:.1f} s)")
     with open(path) as file:
