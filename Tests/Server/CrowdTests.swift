@@ -261,7 +261,9 @@ import Testing
     let all = RangeRequest(.prefix(Array("k".utf8))).encoded()
     let slow = try (0..<RangeLimits.slots).map { _ in
       let client = try GRPCSocket(server, window: 0)
-      try client.open(GRPCPath.range, all)
+      let call = try client.open(GRPCPath.range, all)
+      // Only the response's headers prove that the range has a slot. The count of readers includes the reactor's own.
+      while client.responses[call] == nil { try #require(try client.step() != nil) }
       return client
     }
     #expect(server.hasReaders(RangeLimits.slots))
