@@ -124,16 +124,30 @@ private struct Follower {
   }
 
   /// Each watch delivers two new revisions, while the upstream writes `written`.
-  @Test(arguments: [1, 2, 3]) func gapsCauseABaseCopyOnlyIfTheReplicaDoesNotCatchUp(written: Int) throws {
+  @Test(arguments: [1, 2, 3], [100, 1_500] as [UInt64])
+  func gapsCauseABaseCopyOnlyIfTheReplicaDoesNotCatchUp(written: Int, interval_ms: UInt64) throws {
     var follower = try Follower()
     follower.deliver([11, 12, 30])
     for round in 1...10 {
       try #require(!follower.replication.needsCopy)
+      follower.now_ns += interval_ms * 1_000_000
       for _ in 0..<written { follower.upstream.commit([([2], [2])]) }
       follower.probe()
       follower.deliver(Array(10...12 + 2 * round) + [30 + written * round])
     }
-    #expect(follower.replication.needsCopy == (written > 1))
+    #expect(follower.replication.needsCopy == (written > 1 && interval_ms == 1_500))
+  }
+
+  @Test(arguments: [0, 1] as [UInt64]) func thePauseBetweenShortConnectionsGrowsOnlyWithoutProgress(progress: UInt64) {
+    var endpoints = EndpointRotation(["a"], seed: 1)
+    for attempt: UInt64 in 1...10 { endpoints.failed(after: 1, revision: 5 + attempt * progress, now_ns: 0) }
+    #expect(progress == 0 ? endpoints.due_ns >= ReplicaTime.second : endpoints.due_ns <= 50 * ReplicaTime.millisecond)
+  }
+
+  @Test func aProbeThatHasWaitedThroughAnOutageHidesNoLaterOutage() {
+    var (probes, effects) = (Probes(confirmed: 1), ReplicaEffects(seed: 1))
+    probes.succeeded(probes.sendUntracked(on: connection, now_ns: 0, &effects), now_ns: 4 * ReplicaTime.second)
+    #expect([6, 7].map { probes.hasOutage(until_ns: $0 * ReplicaTime.second) } == [false, true])
   }
 
   @Test func aRestoreIsDetectedAfterAGap() throws {

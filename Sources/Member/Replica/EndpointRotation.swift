@@ -8,6 +8,8 @@ struct EndpointRotation {
   /// When `current` may be dialed.
   private(set) var due_ns: UInt64 = 0
   private var failures = 0
+  /// The replica's revision at the last failure.
+  private var revisionAtFailure = UInt64.max
   private var jitter: UInt64
   /// The last problem that was logged for each endpoint. A retry loop repeats it every 30 s.
   private var logged: [UpstreamEndpoint: (why: String, at_ns: UInt64)] = [:]
@@ -33,9 +35,11 @@ struct EndpointRotation {
 
   mutating func choose(_ endpoint: UpstreamEndpoint) { current = endpoint }
 
-  /// Moves to the next endpoint. The jittered pause grows with each round in which all have failed.
-  mutating func failed(after lifetime_ns: UInt64, now_ns: UInt64) {
-    failures = lifetime_ns > 10 * ReplicaTime.second ? 0 : min(failures + 1, 6 * count)
+  /// Moves to the next endpoint. The jittered pause grows with each round in which all have failed, unless the
+  /// replica's `revision` has advanced. If only short connections succeed, long pauses would keep it from catching up.
+  mutating func failed(after lifetime_ns: UInt64, revision: UInt64, now_ns: UInt64) {
+    let wasUseful = lifetime_ns > 10 * ReplicaTime.second || revision > revisionAtFailure
+    (failures, revisionAtFailure) = (wasUseful ? 0 : min(failures + 1, 6 * count), revision)
     jitter = jitter &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
     let half_ns = min(ReplicaTime.backoffMax / 2, 25 * ReplicaTime.millisecond << (failures / count))
     (current, due_ns) = (next(after: current), now_ns + half_ns + (jitter >> 32) % half_ns)

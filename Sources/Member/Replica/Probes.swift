@@ -45,6 +45,12 @@ struct Probes {
   /// Since when a successful response has been due.
   var waitingSince_ns: UInt64? { earlier(inFlight.first?.sent_ns, failingSince_ns) }
 
+  /// Whether no probe has succeeded for so long that the upstream may have been restored. The allowance for the round trip
+  /// is bounded, because the last probe may have waited through an earlier outage.
+  func hasOutage(until_ns now_ns: UInt64) -> Bool {
+    now_ns > succeeded_ns + ReplicaTime.outage + min(roundTrip_ns, ReplicaTime.second)
+  }
+
   func uses(_ connection: UpstreamConnectionID) -> Bool { inFlight.contains { $0.call.connection == connection } }
 
   mutating func want() { isWanted = true }

@@ -46,7 +46,7 @@ extension ReplicaCore {
     report(why, at: link.endpoint, isRoutine && !endpoints.isLastAddress(link.endpoint) ? .info : level, message)
     failover.stop(&effects)
     retireLink(isFailover: false)
-    endpoints.failed(after: now_ns - link.dialed_ns, now_ns: now_ns)
+    endpoints.failed(after: now_ns - link.dialed_ns, revision: replication.highestRevision, now_ns: now_ns)
   }
 
   mutating func report(_ why: String, at endpoint: UpstreamEndpoint, _ level: LogRecord.Level, _ message: String) {

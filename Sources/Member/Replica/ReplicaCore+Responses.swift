@@ -97,8 +97,7 @@ extension ReplicaCore {
 
   /// Whether a restore could lie between this probe and the last. A lower term suggests one, but proves nothing.
   private func followsOutage(_ header: ResponseHeader) -> Bool {
-    now_ns > probes.succeeded_ns + ReplicaTime.outage + probes.roundTrip_ns
-      || (header.memberID == view.leader && header.raftTerm < view.term)
+    probes.hasOutage(until_ns: now_ns) || (header.memberID == view.leader && header.raftTerm < view.term)
   }
 
   private mutating func announceLink(_ header: ResponseHeader) {

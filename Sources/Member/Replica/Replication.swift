@@ -37,8 +37,9 @@ struct Replication {
   private static let restored = Phase.stale(why: "the upstream was restored")
   /// etcd sends this many revisions in one response. It is silent for longer while it reads a longer backlog.
   private static let promptBacklog: UInt64 = 1_000
-  /// After this many gaps that leave the replica no closer, the upstream writes faster than resumed watches deliver.
-  private static let futileGapsMax = 10
+  /// If this many gaps, over at least this long, leave the replica no closer, the upstream writes faster than resumed
+  /// watches deliver. The count alone is soon reached while the replica works off the backlog of a short outage.
+  private static let futileGaps = (count: 10, duration_ns: 15 * ReplicaTime.second)
   private static let cancellationPause_ns = 200 * ReplicaTime.millisecond
 
   private let options: ReplicaOptions
@@ -53,8 +54,8 @@ struct Replication {
   private var stalledAt: UInt64?
   private var failedOverAt: UInt64?
   private var hasReconnected = true
-  /// The shortest gap in a watch since the replica was up to date, and the number of gaps after that one.
-  private var shortestGap: (revisions: UInt64, followers: Int)?
+  /// The shortest gap in a watch since the replica was up to date, its time, and the number of gaps after it.
+  private var shortestGap: (revisions: UInt64, at_ns: UInt64, followers: Int)?
   /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
   /// The number of base copies that this process has installed.
@@ -284,17 +285,21 @@ struct Replication {
     }
     // A restart drops what is not handed, so the next watch would make no progress.
     backlog.hand(through: confirmed, &effects)
-    restart(phase(afterGapFrom: watch.check.next, to: skippedTo, &effects), &effects)
+    restart(phase(afterGapFrom: watch.check.next, to: skippedTo, now_ns: now_ns, &effects), &effects)
     return .needsProbe
   }
 
-  private mutating func phase(afterGapFrom expected: UInt64, to got: UInt64, _ effects: inout ReplicaEffects) -> Phase {
+  private mutating func phase(
+    afterGapFrom expected: UInt64, to got: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) -> Phase {
     if got - expected < shortestGap?.revisions ?? .max {
-      shortestGap = (got - expected, 0)
+      shortestGap = (got - expected, now_ns, 0)
     } else {
       shortestGap?.followers += 1
     }
-    guard shortestGap?.followers ?? 0 < Self.futileGapsMax || mutant(.replicaResumesForever) else {
+    if let shortestGap, shortestGap.followers >= Self.futileGaps.count,
+      now_ns >= shortestGap.at_ns + Self.futileGaps.duration_ns, !mutant(.replicaResumesForever)
+    {
       return .stale(why: "the watch keeps having gaps, and does not catch up")
     }
     effects.log(.info, "resuming the watch after a gap", ["expected": "\(expected)", "got": "\(got)"])

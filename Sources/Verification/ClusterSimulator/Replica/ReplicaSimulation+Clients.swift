@@ -130,7 +130,8 @@ extension ReplicaSimulation {
     let durable = process.status.checkpointed.load(ordering: .relaxed)
     if new.restoredBelow != nil, upstream.histories.count == 1 {
       clients.violation = "the replica has recorded a restore that did not happen"
-    } else if new.restoredBelow == nil, clients.awaitsCopy {
+    } else if new.restoredBelow == nil, clients.awaitsCopy, process.status.applied.load(ordering: .relaxed) > 0 {
+      // A replica without data takes a base copy in any case.
       clients.violation = "the replica has forgotten a restore without a base copy"
     } else if new.isAccepted, !record.isAccepted, durable < upstream.lowestProbed {
       clients.violation = "a restart would serve revision \(durable), which is older than every probe"
