@@ -68,6 +68,8 @@ package final class ReplicaSimulation {
     }
     try advance(until: { $0.queue.now_ns > 40_000 * Self.millisecond })
     heal()
+    // After a restore, the replica waits until the upstream has reached its revision. Rare writes would take too long.
+    repeatedly(every_ms: 500) { if $0.record.restoredBelow != nil { $0.writeDirectly() } }
     let healed_ns = queue.now_ns
     try advance(until: {
       $0.clients.hasSettled(since_ns: healed_ns) || $0.queue.now_ns > healed_ns + 120_000 * Self.millisecond
