@@ -18,14 +18,17 @@ final class HTTP2Rig {
   /// The request handler. Without one, requests are not processed.
   private let serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)?
 
-  init(_ limits: HTTP2Limits = HTTP2Limits(), serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)? = nil) throws {
+  init(
+    _ limits: HTTP2Limits = HTTP2Limits(), budget: MemoryBudget? = nil,
+    serve: ((HTTP2Session, HTTP2StreamPointer) -> Void)? = nil
+  ) throws {
     OutBuffer.prepareForAllocationFailure()
     self.serve = serve
     let routes = HTTP2Routes([
       (HTTP2Rig.unary, HTTP2Route(number: 1, isStream: false, hasBudget: false)),
       (HTTP2Rig.stream, HTTP2Route(number: 2, isStream: true, hasBudget: false)),
     ])
-    pool = HTTP2Pool.make(limits, routes, HTTP2Rig.budget)
+    pool = HTTP2Pool.make(limits, routes, budget ?? HTTP2Rig.budget)
     pool.pointee.now_ns = 1_000_000_000
     connection.initialize(
       to: ReactorConnection(descriptor: -1, slot: 0, generation: 1, limits: ReactorLimits()))

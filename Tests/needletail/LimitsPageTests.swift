@@ -135,6 +135,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "Resets of pending gRPC requests per connection":
         "\(count(http2.resetBurst)) at once, \(count(http2.resetsPerSecond)) a second",
       "Incomplete gRPC messages over \(size(http2.streamWindow)) per connection": size(http2.largeMessageBytes),
+      "gRPC flow-control window": size(http2.connectionWindowMax),
       "HTTP request headers": size(HTTPFrontend.headLimit),
       "HTTP request body": "\(count(HTTPFrontend.textMax(requestBytesMax: standard.node.requestLimit) >> 10)) KiB",
       "Message in an HTTP stream": size(HTTPFrontend.messageTextMax),

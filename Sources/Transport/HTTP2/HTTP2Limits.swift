@@ -13,9 +13,13 @@ package struct HTTP2Limits: Sendable {
   package var largeMessageBytes = 16 << 20
   /// The response bytes blocked by flow control at which the connection's further requests wait too.
   package var heldBytes = 1 << 20
-  /// The receive windows of a stream and of the connection.
+  /// The initial receive windows of a stream and of the connection. See `HTTP2Windows`.
   package var streamWindow: Int32 = 64 << 10
   package var connectionWindow: Int32 = 1 << 20
+  /// The size to which the windows can grow, if that is at most a 32nd of the memory budget.
+  package var connectionWindowMax = 16 << 20
+  /// Grown windows shrink when the client has not needed them for this long.
+  package var idleWindow_ms: UInt64 = 60_000
   /// A ping that follows the previous one sooner than this, with nothing sent to the client in between, is a strike.
   /// More than `pingStrikes` strikes close the connection. The idle interval applies when no stream is open. These are
   /// grpc-go's rules with etcd's values.

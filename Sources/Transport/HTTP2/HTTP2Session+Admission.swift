@@ -2,7 +2,8 @@
 //
 // A client can send one initial window of bytes on each stream. A larger message is granted a window for all of its
 // remainder at once, or waits in a queue. Every admitted message can therefore complete. Withholding the connection's
-// window could deadlock instead, because a client may spread that window over many messages.
+// window could deadlock instead, because a client may spread that window over many messages. While the
+// streams' windows are large, a charge to the memory budget replaces admission: see `HTTP2Windows`.
 
 package struct HTTP2Admission {
   /// The number of streams per connection that do not count against the memory budget.
@@ -24,7 +25,7 @@ extension HTTP2Session {
   private var budget: MemoryBudget { state.pointee.pool.pointee.budget }
 
   /// The memory of all clients. It includes what this session has taken since its connection was last charged.
-  private var bytesOfAllClients: Int { budget.held - connection.pointee.chargedBytes + bytesInMemory }
+  var bytesOfAllClients: Int { budget.held - connection.pointee.chargedBytes + bytesInMemory }
 
   /// Whether the budget is exhausted, or will be once the connection is charged.
   package var exhaustsBudget: Bool { budget.isExhausted || bytesOfAllClients >= budget.bytesMax }
@@ -56,19 +57,27 @@ extension HTTP2Session {
   func mayBuffer(_ count: Int) -> Bool {
     let total = state.pointee.waitingBytes &+ count
     guard _slowPath(total > MemoryBudget.allowance) else { return true }
-    let reserved = state.pointee.admission.reservedBytes
+    guard total > state.pointee.windows.chargedBytes else { return true }
+    let reserved = state.pointee.admission.reservedBytes + state.pointee.windows.extraBytes
     return !budget.isExhausted
       && total <= reserved + budget.bytesMax / 4 + state.pointee.pool.pointee.limits.messageBytes
   }
 
   /// Lets the client send the rest of the stream's incomplete message. A large message is queued for admission first.
   func openWindow(_ stream: HTTP2StreamPointer) {
-    let isSmall = stream.pointee.nextLength + GRPCPrefix.byteCount <= state.pointee.streamWindow
+    let isSmall = !state.pointee.windows.needsAdmission(stream.pointee.nextLength + GRPCPrefix.byteCount)
     guard !isSmall, stream.pointee.reservedBytes == 0 else { return consume(stream) }
     guard !stream.pointee.flags.contains(.awaitsWindow) else { return }
     stream.pointee.flags.insert(.awaitsWindow)
     state.pointee.admission.queue.append(stream.pointee.id)
     admitLargeMessages()
+  }
+
+  /// Whether the client has been allowed to send a large message, and has to complete it.
+  func awaitsLargeMessage(_ stream: HTTP2StreamPointer) -> Bool {
+    stream.pointee.reservedBytes != 0
+      || (stream.pointee.waitingBytes > state.pointee.windows.baseStreamWindow && stream.pointee.needsMore
+        && !stream.pointee.flags.contains(.isHTTP))
   }
 
   package var hasLargeMessagesWaiting: Bool { !state.pointee.admission.queue.isEmpty }
@@ -97,7 +106,7 @@ extension HTTP2Session {
     stream.pointee.reservedBytes = size
     state.pointee.admission.reservedBytes += size
     stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
-    let window = state.pointee.streamWindow - stream.pointee.unconsumed
+    let window = state.pointee.windows.baseStreamWindow - stream.pointee.unconsumed
     let increment = size - stream.pointee.waitingBytes - window
     guard increment > 0 else { return }
     stream.pointee.unconsumed -= increment

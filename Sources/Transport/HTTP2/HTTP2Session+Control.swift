@@ -85,7 +85,8 @@ extension HTTP2Session {
     try checkConnection(head)
     if head.has(HTTP2Flag.ack) {
       try check(head, length: 0)
-      return state.pointee.acknowledged()
+      let waitingBytes = state.pointee.waitingBytes
+      return state.pointee.windows.acknowledged(waitingBytes: waitingBytes)
     }
     guard head.length % HTTP2Setting.byteCount == 0 else { throw HTTP2Violation(.frameSizeError, "truncated SETTINGS") }
     var window = state.pointee.initialSendWindow
@@ -157,13 +158,17 @@ extension HTTP2Session {
   }
 
   func sendSettings(_ limits: HTTP2Limits) {
-    let settings: [(UInt16, UInt32)] = [
+    sendSettings([
       (HTTP2Setting.concurrentStreams, limits.streams),
-      (HTTP2Setting.initialWindow, UInt32(limits.streamWindow)),
+      (HTTP2Setting.initialWindow, UInt32(state.pointee.windows.advertised)),
       (HTTP2Setting.headerListSize, UInt32(limits.headerListBytes)),
       // The server keeps no priority tree.
       (HTTP2Setting.noPriorities, 1),
-    ]
+    ])
+  }
+
+  func sendSettings(_ settings: [(UInt16, UInt32)]) {
+    state.pointee.windows.sentSettings()
     var target = appendFrame(HTTP2Kind.settings, 0, 0, settings.count * HTTP2Setting.byteCount)
     for (number, value) in settings {
       target.storeBytes(of: number.bigEndian, as: UInt16.self)

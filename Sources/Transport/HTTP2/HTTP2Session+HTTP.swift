@@ -112,8 +112,8 @@ extension HTTP2Session {
     stream.pointee.active_ms = state.pointee.pool.pointee.now_ms
     // Grant a large window now. After a successful response, curl finishes its upload but reads no further
     // WINDOW_UPDATE.
-    stream.pointee.unconsumed -= state.pointee.connectionWindow
-    sendWindowUpdate(stream.pointee.id, state.pointee.connectionWindow)
+    stream.pointee.unconsumed -= state.pointee.windows.connection
+    sendWindowUpdate(stream.pointee.id, state.pointee.windows.connection)
   }
 
   /// Closes the stream at the end of a discarded request body. The body's length is not checked, because a client that

@@ -81,7 +81,9 @@ extension HTTP2Session {
     // GOAWAY has already told the client that new streams are not served.
     if state.pointee.isLeaving { return nil }
     // A client that has acknowledged the stream limit must respect it.
-    guard !state.pointee.isAcknowledged else { throw HTTP2Violation(.protocolError, "too many concurrent streams") }
+    guard !state.pointee.windows.isAcknowledged else {
+      throw HTTP2Violation(.protocolError, "too many concurrent streams")
+    }
     sendReset(id, .refusedStream)
     return nil
   }

@@ -134,15 +134,12 @@ extension HTTP2Session {
   /// Counts the frame, including padding, against both windows. Returns false if its data is to be discarded.
   private func isHeard(_ head: HTTP2FrameHeader) throws(HTTP2Violation) -> Bool {
     // The connection's window limits only the bytes in transit. Buffered bytes have separate limits.
-    let window = state.pointee.connectionWindow
-    state.pointee.receivedBytes &+= head.length
-    guard state.pointee.receivedBytes <= window else {
+    let window = state.pointee.windows.connection
+    state.pointee.windows.receivedBytes &+= head.length
+    guard state.pointee.windows.receivedBytes <= window else {
       throw HTTP2Violation(.flowControlError, "DATA exceeds the connection's flow-control window")
     }
-    if _slowPath(state.pointee.receivedBytes >= window / 2) {
-      sendWindowUpdate(0, state.pointee.receivedBytes)
-      state.pointee.receivedBytes = 0
-    }
+    if _slowPath(state.pointee.windows.receivedBytes >= window / 4) { adjustWindows { $0.replenish($1, $2) } }
     guard let stream = stream(head.stream) else {
       try checkClosed(head.stream)
       guard state.pointee.abandoned.contains(head.stream) else {
@@ -155,7 +152,7 @@ extension HTTP2Session {
       return false
     }
     stream.pointee.unconsumed &+= head.length
-    guard stream.pointee.unconsumed <= state.pointee.streamWindow || head.length == 0 else {
+    guard stream.pointee.unconsumed <= state.pointee.windows.streamLimit || head.length == 0 else {
       reset(stream, .flowControlError)
       return false
     }
@@ -208,15 +205,16 @@ extension HTTP2Session {
     }
     state.pointee.waitingBytes += bytes.count
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) { return }
-    if stream.pointee.nextLength > state.pointee.pool.pointee.limits.messageBytes {
+    let length = stream.pointee.nextLength
+    if length > state.pointee.pool.pointee.limits.messageBytes {
       stream.pointee.flags.insert(.messageTooLarge)
       return enqueue(stream)
     }
-    if stream.pointee.needsMore {
-      openWindow(stream)
-    } else if stream.pointee.route.isStream {
-      enqueue(stream)
+    guard !stream.pointee.needsMore else { return openWindow(stream) }
+    if _slowPath(length > Int(state.pointee.pool.pointee.limits.streamWindow) &- GRPCPrefix.byteCount) {
+      adjustWindows { $0.received(messageBytes: length + GRPCPrefix.byteCount, $1, $2) }
     }
+    if stream.pointee.route.isStream { enqueue(stream) }
   }
 
   /// Replenishes an open stream's receive window once the client has used half of it.

@@ -29,13 +29,7 @@ package struct HTTP2SessionState {
   /// The highest stream ID received, and the highest accepted.
   var lastStream: UInt32 = 0
   var lastServed: UInt32 = 0
-  /// The receive windows of the connection and of a stream, and the bytes received since the connection's last
-  /// WINDOW_UPDATE.
-  let connectionWindow: Int
-  private(set) var streamWindow: Int
-  var receivedBytes = 0
-  /// The client has acknowledged the server's SETTINGS.
-  private(set) var isAcknowledged = false
+  var windows: HTTP2Windows
 
   // Send state.
   var headerEncoder = HTTP2HeaderEncoder()
@@ -89,15 +83,8 @@ package struct HTTP2SessionState {
     self.inflater = inflater
     servesHTTP = connection.pointee.secure != nil
     streams = HTTP2StreamTable(secret: pool.pointee.secret)
-    // Until the client has received the server's SETTINGS, it assumes HTTP/2's default window size.
-    connectionWindow = max(65_535, Int(pool.pointee.limits.connectionWindow))
-    streamWindow = max(65_535, Int(pool.pointee.limits.streamWindow))
+    windows = HTTP2Windows(pool.pointee.limits)
     budget.lastReceived_ms = pool.pointee.now_ms
-  }
-
-  mutating func acknowledged() {
-    isAcknowledged = true
-    streamWindow = Int(pool.pointee.limits.streamWindow)
   }
 }
 
@@ -140,7 +127,7 @@ package struct HTTP2Session {
     let session = HTTP2Session(state)
     session.attach(connection, pool)
     session.sendSettings(pool.pointee.limits)
-    let more = state.pointee.connectionWindow - 65_535
+    let more = state.pointee.windows.connection - 65_535
     if more > 0 { session.sendWindowUpdate(0, more) }
     return session
   }
@@ -206,7 +193,8 @@ package struct HTTP2Session {
 
   /// The bytes to charge to the shared memory budget.
   package var bytesInMemory: Int {
-    state.pointee.waitingBytes &+ state.pointee.heldBytes &+ state.pointee.admission.overheadBytes
+    max(state.pointee.waitingBytes, state.pointee.windows.chargedBytes) &+ state.pointee.heldBytes
+      &+ state.pointee.admission.overheadBytes
   }
 
   /// Iterates over the ready streams without dequeuing them.
@@ -384,9 +372,10 @@ package struct HTTP2Session {
     (payload + 8).copyMemory(from: why.utf8Start, byteCount: why.utf8CodeUnitCount)
   }
 
-  /// Resets stalled streams, sends keepalive pings, and closes the connection if a ping times out.
+  /// Resets stalled streams, shrinks the windows, sends keepalive pings, and closes the connection if a ping times out.
   package func checkTimeouts() {
     let now = state.pointee.pool.pointee.now_ms
+    if state.pointee.windows.hasGrown { adjustWindows { $0.review($1, $2) } }
     var next = firstOpen
     while let stream = next {
       next = open(after: stream)
@@ -396,7 +385,7 @@ package struct HTTP2Session {
       }
       let isUnfinished =
         stream.pointee.flags.isDisjoint(with: [.clientEnded, .awaitsWindow])
-        && (!stream.pointee.route.isStream || stream.pointee.reservedBytes != 0)
+        && (!stream.pointee.route.isStream || awaitsLargeMessage(stream))
       guard isUnfinished || stream.pointee.heldBytes > 0 || stream.pointee.flags.contains(.ending) else { continue }
       if now > stream.pointee.active_ms + limits.stall_ms { reset(stream, .cancel) }
     }
