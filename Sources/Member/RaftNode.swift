@@ -399,6 +399,7 @@ extension RaftNode {
     raft.electionSeed = seed
     raft.checkQuorum = true
     raft.votesCarryCommit = true
+    raft.deniedVotesKeepTimer = true
     raft.preVote = options.preVote
     raft.stepDownOnRemoval = true
     raft.minimizesReadRounds = true

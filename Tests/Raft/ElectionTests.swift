@@ -40,6 +40,17 @@ import Testing
     #expect(raft.electionElapsed == 0)
   }
 
+  @Test func aCandidateWithAStaleLogAndAShorterTimeoutDoesNotPutOffACampaign() throws {
+    var (raft, _) = try makeRaft(terms: [1, 2], term: 2) { $0.deniedVotesKeepTimer = true }
+    var hasCampaigned = false
+    for _ in 0..<10 where !hasCampaigned {
+      try raft.step(Message(.vote, to: 1, from: 2, term: raft.term + 1, logTerm: 1, index: 1))
+      for _ in 0..<3 { raft.tick() }
+      hasCampaigned = raft.role == .candidate
+    }
+    #expect(hasCampaigned)
+  }
+
   @Test func aMemberVotesForOneCandidatePerTerm() throws {
     var (raft, storage) = try makeRaft()
     try raft.step(Message(.vote, to: 1, from: 2, term: 5))

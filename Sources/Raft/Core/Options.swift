@@ -51,6 +51,9 @@ package struct RaftOptions {
   package var stepDownOnRemoval = false
   /// Vote requests carry the commit index, from which a learner can learn of its promotion. etcd-raft does not send it.
   package var votesCarryCommit = false
+  /// A vote request that raises the term restarts the election timer only if it is granted. In etcd-raft it always does, so
+  /// without pre-vote, a member with a stale log and a shorter timeout keeps all others from campaigning.
+  package var deniedVotesKeepTimer = false
   /// For a member that lost its log, the last entry that the log may have held. A commit may depend on the lost
   /// entries. Until its log reaches that entry again, the member does not campaign, and votes only for candidates whose
   /// logs reach it. It must start in a later term than any it knew, so that no leader relies on the old log.

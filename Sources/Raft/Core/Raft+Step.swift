@@ -42,7 +42,10 @@ extension Raft {
         "\(hex(id)) [term: \(term)] received a \(m.type) message with higher term from \(hex(m.from)) "
           + "[term: \(m.term)]")
       let fromLeader = m.type == .append || m.type == .heartbeat || m.type == .snapshot
+      let keepsTimer = m.type == .vote && role != .leader && options.deniedVotesKeepTimer
+      let elapsed = keepsTimer ? electionElapsed : 0
       becomeFollower(term: m.term, leader: fromLeader ? m.from : Node.none)
+      electionElapsed = elapsed
     }
     return true
   }
