@@ -139,6 +139,7 @@ soak-cluster: ## Kill and partition members SOAK_CLUSTER_CYCLES times
 soak-linear: ## Check long histories of real members for linearizability
 	for more in "" --leases --hosts "--hosts --leases"; do \
 	  $(call script,linear) --sim $(SIM) --seconds 300 --members 3 --disks $$more || exit 1; done
+	for more in "" --leases; do $(call script,linear) --sim $(SIM) --seconds 200 --members 5 $$more || exit 1; done
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) \
 	  $(call script,linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
 

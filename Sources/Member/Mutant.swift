@@ -20,6 +20,23 @@ enum Mutant: String, CaseIterable, Sendable {
   case lostLogKeepsTerm
   case readsOfFormerLife
   case grantsLaterTickets
+  case roundsStayNarrow
+  case renewerIsQuorum
+  case renewalIgnoresCommit
+  case answerOfLaterTerm
+  case answerOfEarlierRound
+  case askersVoters
+  case learnerCountsItself
+  case promiseInOtherTerm
+  case promiseEndsWithTerm
+  case promiseForgotten
+  case promiseFromNewFlags
+  case promiseAssumed
+  case promiseFromReply
+  case noLeaderMargin
+  case learnersPromise
+  case replyOfOtherTerm
+  case clockStopsInPause
   case joinNotDurable
   case servesUnknownAuth
   case forwardsWithoutCaller

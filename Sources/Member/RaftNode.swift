@@ -56,6 +56,8 @@ package final class RaftNode {
   @exclusivity(unchecked) var isUnfit = false { didSet { updateFitness() } }
   /// The member neither campaigns nor votes. Its election timer keeps running, so it can campaign at once afterwards.
   @exclusivity(unchecked) var abstains = false { didSet { updateFitness() } }
+  /// The value that the term file must have. The next `work` writes it.
+  @exclusivity(unchecked) var withholding_ns: UInt64
   /// The database is being replaced. Raft is paused, except that it responds to the leader's heartbeats.
   @exclusivity(unchecked) package private(set) var isInstalling: Bool
   /// See `LogOpener.Opened.rescuedCommit`. Nil once a database is installed.
@@ -65,6 +67,7 @@ package final class RaftNode {
   /// Overrides the storage and the write mode in `options`.
   init(_ options: RaftOptions, _ opened: LogOpener.Opened) throws(RaftError) {
     (log, entries, termFile) = (opened.log, opened.entries, opened.termFile)
+    withholding_ns = opened.termFile.withholding_ns
     (rescuedCommit, isInstalling) = (opened.rescuedCommit, opened.rescuedCommit != nil)
     var options = options
     retained = RetainedLog(entries, log)
@@ -112,7 +115,10 @@ package final class RaftNode {
     look()
   }
 
-  func tick(missed count: Int) { raft.tick(missed: count) }
+  /// Call before each tick, message and `work`: the values depend on the time, and `endInstall` replaces Raft.
+  func setLease(withholdsVotes: Bool, holdsLease: Bool) {
+    (raft.withholdsVotes, raft.holdsLease) = (withholdsVotes, holdsLease)
+  }
 
   func step(_ message: Message) throws(RaftError) {
     defer { look() }
@@ -152,6 +158,12 @@ package final class RaftNode {
 
   func readIndex(_ context: [UInt8]) throws(RaftError) { try raft.readIndex(context) }
 
+  func widenReadRound() { raft.widenReadRound() }
+
+  var awaitsNarrowRound: Bool { raft.awaitsNarrowRound() }
+
+  package var readStanding: ReadStanding { raft.readStanding() }
+
   func transferLeader(to other: NodeID) { raft.transferLeader(to: other) }
 
   func reportUnreachable(_ other: NodeID) { raft.reportUnreachable(other) }
@@ -184,7 +196,7 @@ package final class RaftNode {
   package var entriesRead: Int { retained.readCount }
 
   package var isWriting: Bool { !unwritten.isEmpty || !storing.isEmpty }
-  var holdsCommitted: Bool { barrier.isHolding }
+  package var holdsCommitted: Bool { barrier.isHolding }
 
   // MARK: Installing a peer's snapshot
 
@@ -346,11 +358,13 @@ package final class RaftNode {
   /// WAL, and so before any vote or acknowledgement in it. Blocks on the disk, once per election and once per segment.
   private func updateTermFile(_ term: UInt64) throws(WALError) {
     let generation = log.durableEnd.generation
-    if generation == termFile.generation, case .none = termFile.promised, term <= termFile.term || !recordsTerms {
+    if generation == termFile.generation, withholding_ns == termFile.withholding_ns, case .none = termFile.promised,
+      term <= termFile.term || !recordsTerms
+    {
       return
     }
     var new = termFile
-    new.generation = generation
+    (new.generation, new.withholding_ns) = (generation, withholding_ns)
     if recordsTerms, !mutant(.termFileNotWritten) || !new.exists { new.term = max(new.term, term) }
     if let promised = new.promised, log.durable.group > 0 {
       let durable = EntryID(term: log.durable.term, index: log.durable.index)
@@ -404,10 +418,7 @@ extension RaftNode {
     raft.stepDownOnRemoval = true
     raft.minimizesReadRounds = true
     raft.repeatsProbesEmpty = true
-    raft.readMode = options.readsByLease ? .leaseBased : .safe
-    // Shorten the read lease: the leader and its followers may each process a tick late, and clock rates may differ by
-    // a tenth.
-    raft.leaseDriftTicks = 2 + (raft.electionTicks + 9) / 10
+    raft.readMode = options.readLeases == .none ? .safe : .leaseBased
     raft.applyingSizeMax = 64 << 20
     raft.messageSizeMax = options.messageBytesMax
     raft.inflightMessagesMax = options.messagesInFlightMax

@@ -107,7 +107,8 @@ package final class Node: @unchecked Sendable {
     let recovered: any OpenedStore =
       options.replica == nil ? try Node.recover(directory, options, logger) : try Node.openReplica(directory, options)
     let (store, status) = (recovered.store, try NodeStatus(recovered, options.consensus))
-    let inbox = MemberInbox(recovered, status, options.consensus, clock: monotonicNanoseconds, wake: signal.send)
+    let inbox = MemberInbox(
+      recovered, status, options.consensus, clock: monotonicNanoseconds, bootClock: bootNanoseconds, wake: signal.send)
     let quota = Quota(options.quota, used: recovered.applier.bytesInUse)
     context = ServiceContext(store, inbox, quota, clients: clients, logger: logger, onFailure: onFailure)
     let (sink, latch) = (context.sink, context.latch)

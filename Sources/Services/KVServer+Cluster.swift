@@ -104,13 +104,11 @@ extension KVServer {
   /// The member's state. Reading `status.state` directly from another module would retain `status`.
   package var state: MemberState { status.state }
 
-  package var holdsLease: Bool {
-    status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: bootNanoseconds())
-  }
+  package var readPath: ReadPath { status.readPath(boot_ns: bootNanoseconds()) }
 
   /// Whether no leader is known. A replica that has just started waits for its first probe instead.
   package var isLeaderless: Bool {
-    !status.reads.isOpen.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0
+    !status.isSoleVoter.load(ordering: .relaxed) && status.leader.load(ordering: .relaxed) == 0
       && (!isReplica || status.isLeaderless.load(ordering: .relaxed))
   }
 

@@ -115,7 +115,7 @@ extension KVServer {
     reads.calls.cancel(name)
     deletions.calls.cancel(name)
     hashes.calls.cancel(name)
-    if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.call(reply)) }
+    if !status.isSoleVoter.load(ordering: .relaxed) { consensus.abandon(.call(reply)) }
   }
 
   /// Abandons all calls of a connection.
@@ -124,7 +124,7 @@ extension KVServer {
     reads.calls.connectionLost(connection)
     deletions.calls.connectionLost(connection)
     hashes.calls.connectionLost(connection)
-    if !status.reads.isOpen.load(ordering: .relaxed) { consensus.abandon(.connection(reply)) }
+    if !status.isSoleVoter.load(ordering: .relaxed) { consensus.abandon(.connection(reply)) }
   }
 
   /// Cancels the parked calls of a closed connection.

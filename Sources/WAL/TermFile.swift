@@ -2,6 +2,15 @@
 /// when the term changes or a segment begins. A member that has never had peers records only the segment.
 ///
 /// The record is stored in two blocks, so that one torn write or one corrupt sector loses nothing.
+///
+///     0   8   the magic number
+///     8   8   the number of writes
+///     16  8   `term`
+///     24  16  the term and the index of `promised`
+///     40  8   `generation`
+///     48  4   the checksum of the bytes before it. Releases before 0.7.0 read no further, and write zeros.
+///     56  8   `withholding_ns`
+///     64  4   the checksum of the bytes before it, or 0 if `withholding_ns` is 0
 package struct TermFile: Equatable, Sendable {
   /// The member has given no vote or acknowledgement in a later term.
   package var term: UInt64 = 0
@@ -10,12 +19,15 @@ package struct TermFile: Equatable, Sendable {
   /// The log has a segment of at least this generation. Recovery needs this to detect the loss of the newest segment,
   /// whose predecessor would otherwise look like the log's end.
   package var generation: UInt64 = 0
+  /// No promise to withhold votes that is still in force is longer than this. A start counts as such a promise.
+  package var withholding_ns: UInt64 = 0
   /// The number of writes. 0 means that the file does not exist.
   private var number: UInt64 = 0
 
   private static let name = "term"
   private static let magic: UInt64 = 0x3130_4D52_4554_544E  // NTTERM01
   private static let checkedSize = 48
+  private static let extendedSize = 64
 
   package var exists: Bool { number > 0 }
 
@@ -42,8 +54,27 @@ package struct TermFile: Equatable, Sendable {
       [8, 16].allSatisfy({ bytes.u64($0) < 1 << 60 }),
       bytes.u32(Self.checkedSize) == checksum(0, UnsafeRawBufferPointer(rebasing: block[..<Self.checkedSize]))
     else { return }
+    let length_ns = bytes.u64(56)
+    let sum = length_ns == 0 ? 0 : checksum(0, UnsafeRawBufferPointer(rebasing: block[..<Self.extendedSize]))
+    guard length_ns < 1 << 60, bytes.u32(Self.extendedSize) == sum else { return }
+    withholding_ns = length_ns
     (number, term, generation) = (bytes.u64(8), bytes.u64(16), bytes.u64(40))
     promised = bytes.u64(32) == 0 ? nil : LogMark(index: bytes.u64(32), term: bytes.u64(24))
+  }
+
+  private func encode(into block: UnsafeMutableRawBufferPointer) {
+    func seal(_ size: Int) {
+      let sum = checksum(0, UnsafeRawBufferPointer(rebasing: block[..<size]))
+      block.storeBytes(of: sum.littleEndian, toByteOffset: size, as: UInt32.self)
+    }
+    let words = [
+      Self.magic, number + 1, term, promised?.term ?? 0, promised?.index ?? 0, generation, 0, withholding_ns,
+    ]
+    for (i, word) in words.enumerated() {
+      block.storeBytes(of: word.littleEndian, toByteOffset: 8 * i, as: UInt64.self)
+    }
+    seal(Self.checkedSize)
+    if withholding_ns != 0 { seal(Self.extendedSize) }
   }
 
   /// Writes the file durably. Only the first write allocates disk space.
@@ -51,15 +82,7 @@ package struct TermFile: Equatable, Sendable {
     let blocks = UnsafeMutableRawBufferPointer.allocate(byteCount: 2 * blockSize, alignment: blockSize)
     defer { blocks.deallocate() }
     blocks.initializeMemory(as: UInt8.self, repeating: 0)
-    for start in [0, blockSize] {
-      for (i, word) in [Self.magic, number + 1, term, promised?.term ?? 0, promised?.index ?? 0, generation]
-        .enumerated()
-      {
-        blocks.storeBytes(of: word.littleEndian, toByteOffset: start + 8 * i, as: UInt64.self)
-      }
-      let sum = checksum(0, UnsafeRawBufferPointer(rebasing: blocks[start..<start + Self.checkedSize]))
-      blocks.storeBytes(of: sum.littleEndian, toByteOffset: start + Self.checkedSize, as: UInt32.self)
-    }
+    for start in [0, blockSize] { encode(into: UnsafeMutableRawBufferPointer(rebasing: blocks[start...])) }
     // The first write creates the file atomically, through a rename.
     let temporary = Self.name + ".tmp"
     if !exists, try device.list().contains(temporary) { try device.remove(temporary) }

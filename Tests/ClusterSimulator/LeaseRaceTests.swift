@@ -65,7 +65,7 @@ struct LeaseRaceTests {
   /// The renewal's ReadIndex round ends after the lease's deadline.
   @Test(arguments: seeds(2)) func aLeaseDoesNotExpireWhileATimelyRenewalWaitsForItsRound(seed: UInt64) throws {
     let cluster = try SimulatedCluster.scripted(from: seed) {
-      $0.options.election_ms == 300 && !$0.options.readsByLease
+      $0.options.election_ms == 300 && $0.options.readLeases == .none
     }
     let members = try cluster.elect()
     try cluster.execute(.grant(lease: 1, ttl: 1), at: members[0])

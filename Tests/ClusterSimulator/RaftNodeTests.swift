@@ -211,6 +211,23 @@ import Testing
     }
   }
 
+  @Test func theLengthOfAPromiseIsDurableAndHasAChecksumAfterTheBytesThatEarlierReleasesRead() throws {
+    let disk = SimulatedLogDevice()
+    let node = try start(disk)
+    try follow(node, term: 5)
+    #expect(try #require(disk.contents("term"))[52..<4096].allSatisfy { $0 == 0 }, "as release 0.6.0 writes it")
+    node.withholding_ns = 500
+    try node.work()
+    let bytes = try #require(disk.contents("term"))
+    #expect(try TermFile(disk.crashImage { _ in false }).withholding_ns == 500)
+    for places in [[57], [4096 + 65], [57, 4096 + 65]] {
+      var damaged = bytes
+      for place in places { damaged[place] ^= 1 }
+      disk.overwrite("term", damaged)
+      #expect((try? TermFile(disk))?.withholding_ns == (places.count == 1 ? 500 : nil))
+    }
+  }
+
   @Test func aSoleVoterStopsSkippingReadIndexForLinearizableReadsOnceItProposesAMembershipChange() throws {
     var table = MemberTable()
     table.config = ConfigState(voters: [1])

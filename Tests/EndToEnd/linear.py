@@ -343,7 +343,7 @@ class Several:
     ELECTION = 0.5
 
     def __init__(self, programs, folder, options, rng, disks, hosts):
-        flags = [*Faults.flags(self.ELECTION), f"--experimental-lease-reads={str(options.leases).lower()}"]
+        flags = [*Faults.flags(self.ELECTION), f"--read-leases={'leader' if options.leases else 'none'}"]
         self.cluster = Cluster(
             programs.server, f"{folder}/cluster", options.members, relayed=not hosts, more=flags, disks=disks, hosts=hosts)
         self.faults = faults = Faults(self.cluster, rng, self.ELECTION)

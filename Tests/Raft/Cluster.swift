@@ -271,7 +271,6 @@ final class Cluster {
     case 630..<710: try processAppend(member)
     case 710..<770: try processApply(member)
     case 770..<900:
-      // Clocks run at nearly the same rate, which is all that leases may assume.
       for member in up where random.chance(95) { member.raft?.tick() }
     case 900..<950: propose(member)
     case 950..<975: startRead(member)

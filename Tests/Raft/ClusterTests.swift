@@ -27,7 +27,7 @@ import Testing
 
   /// With this seed, a joint change makes learners of two of three voters, and the third misses its commit.
   @Test func demotingMostVotersAtOnceCanStopElectionsButKeepsTheLogsConsistent() throws {
-    let cluster = try Cluster(seed: 3_261_863_471)
+    let cluster = try Cluster(seed: 3_628)
     try cluster.run(steps: 2000)
     #expect(cluster.isStuckByRemoval)
     #expect(!cluster.up.contains { $0.raft?.role == .leader })

@@ -153,69 +153,103 @@ import Testing
     #expect(raft.waitingReads == 10)
   }
 
+  // MARK: The nearest quorum
+
+  /// Begins a round for one read, and returns its heartbeats.
+  private func round(_ raft: inout Raft, _ storage: MemoryStorage) throws -> [Message] {
+    try raft.readIndex([1])
+    return try settle(&raft, storage).messages
+  }
+
+  @Test(arguments: [[2, 3, 4, 5], [5, 4, 3, 2], [4, 2, 5, 3]] as [[NodeID]])
+  func aRoundGoesToTheVotersThatRespondedFirstToTheLastRoundToAll(order: [NodeID]) throws {
+    var (raft, storage) = try makeRaft(voters: [1, 2, 3, 4, 5], learners: [9]) { $0.minimizesReadRounds = true }
+    try elect(&raft, storage, votes: [2, 3, 4, 5, 9])
+    for order in [order.reversed(), order] {
+      raft.widenReadRound()
+      let wide = try round(&raft, storage)
+      #expect(wide.map(\.to) == [2, 3, 4, 5])
+      for id in order { try answer(&raft, try #require(wide.first { $0.to == id })) }
+      #expect(try settle(&raft, storage).reads.count == 1)
+      let narrow = try round(&raft, storage)
+      #expect(narrow.map(\.to) == Array(order.prefix(2)))
+      for beat in narrow { try answer(&raft, beat) }
+      #expect(try settle(&raft, storage).reads.count == 1)
+    }
+  }
+
+  @Test func aRoundWhoseVoterStallsIsRepeatedOnceToAllVoters() throws {
+    var (raft, storage) = try makeRaft { $0.minimizesReadRounds = true }
+    try elect(&raft, storage)
+    for beat in try round(&raft, storage) { try answer(&raft, beat) }
+    #expect(try round(&raft, storage).map(\.to) == [2])
+    let wasNarrow = raft.awaitsNarrowRound()
+    raft.widenReadRound()
+    let wide = try settle(&raft, storage).messages
+    let isNarrow = raft.awaitsNarrowRound()
+    #expect(wasNarrow && !isNarrow && wide.map(\.to) == [2, 3])
+    try answer(&raft, wide[1])
+    #expect(try settle(&raft, storage).reads.count == 1)
+    #expect(try round(&raft, storage).map(\.to) == [3])
+  }
+
   // MARK: Leases
 
-  private func leader() throws -> (raft: Raft, storage: MemoryStorage) {
-    var (raft, storage) = try makeRaft {
-      $0.checkQuorum = true
-      $0.readMode = .leaseBased
-    }
-    try elect(&raft, storage)
-    return (raft, storage)
-  }
-
-  private func beat(_ raft: inout Raft, _ storage: MemoryStorage) throws -> Message {
-    raft.tick()
-    return try #require(try settle(&raft, storage).messages.first { $0.type == .heartbeat && $0.to == 2 })
-  }
-
-  @Test func aLeaderLeaseServesReadsUntilItExpires() throws {
-    var (raft, storage) = try leader()
-    #expect(!raft.holdsLease)
-    let message = try beat(&raft, storage)
-    try answer(&raft, message)
-    #expect(raft.holdsLease)
+  private func servesAtOnce(_ raft: inout Raft, _ storage: MemoryStorage) throws -> Bool {
+    raft.holdsLease = true
     try raft.readIndex([1])
-    let answered = try settle(&raft, storage)
-    #expect(answered.reads.count == 1 && answered.messages.isEmpty)
-    // Ten ticks of a follower, less two for where ticks fall and two for how clocks differ.
-    for _ in 0..<6 { raft.tick() }
-    #expect(raft.holdsLease)
-    raft.tick()
-    #expect(!raft.holdsLease)
-    try settle(&raft, storage)
-    try raft.readIndex([2])
-    #expect(try settle(&raft, storage).reads.isEmpty)
-  }
-
-  /// The lease begins when the heartbeat is sent, however late the response arrives.
-  @Test func theLeaderLeaseCountsFromSendingTheHeartbeatNotFromItsResponse() throws {
-    var (raft, storage) = try leader()
-    let message = try beat(&raft, storage)
-    for _ in 0..<7 { raft.tick() }
-    try answer(&raft, message)
-    #expect(!raft.holdsLease)
+    let isServed = try !settle(&raft, storage).reads.isEmpty
+    let standing = raft.readStanding()
+    #expect(standing.permitsLease == isServed)
+    return isServed
   }
 
   @Test func startingALeaderTransferEndsTheLeaderLease() throws {
-    var (raft, storage) = try leader()
-    try answer(&raft, try beat(&raft, storage))
-    #expect(raft.holdsLease)
+    var (raft, storage) = try makeRaft()
+    try elect(&raft, storage)
+    #expect(try servesAtOnce(&raft, storage))
     raft.transferLeader(to: 2)
-    #expect(!raft.holdsLease)
+    #expect(try !servesAtOnce(&raft, storage))
     // Also when it seems to have failed: the message may yet arrive.
-    for _ in 0..<12 { try answer(&raft, try beat(&raft, storage)) }
-    #expect(raft.role == .leader && raft.transferee == Node.none && !raft.holdsLease)
+    for _ in 0..<12 { raft.tick() }
+    #expect(raft.role == .leader && raft.transferee == Node.none)
+    #expect(try !servesAtOnce(&raft, storage))
   }
 
-  /// Time passes during a pause although no tick runs. The missed ticks are added later, and expire the lease.
-  @Test func ticksMissedWhileTheLeaderWasPausedCountTowardTheExpiryOfItsReadLease() throws {
-    var (raft, storage) = try leader()
-    try answer(&raft, try beat(&raft, storage))
-    raft.tick(missed: 1)
-    #expect(raft.holdsLease)
-    raft.tick(missed: 10)
-    #expect(!raft.holdsLease)
+  @Test func aLeaderHasNoLeaseWhileAMembershipChangeIsPending() throws {
+    var (raft, storage) = try makeRaft(voters: [1, 2])
+    try elect(&raft, storage, votes: [2])
+    try raft.propose(ConfigChange(changes: [SingleChange(.remove, 1)]))
+    #expect(try !servesAtOnce(&raft, storage))
+  }
+
+  @Test(arguments: [MessageType.vote, .preVote], [5, 6] as [UInt64])
+  func aMemberThatWithholdsItsVoteIgnoresRequestsOfEveryTermExceptATransfers(type: MessageType, term: UInt64) throws {
+    var (raft, storage) = try makeRaft(term: 5)
+    raft.withholdsVotes = true
+    try raft.step(Message(type, to: 1, from: 3, term: term))
+    #expect(try settle(&raft, storage).messages.isEmpty && raft.term == 5)
+    try raft.step(Message(.vote, to: 1, from: 3, term: term, context: Campaign.transferContext))
+    #expect(raft.vote == 3)
+  }
+
+  @Test func aMemberThatWithholdsItsVoteCampaignsAtTheFirstTickAfterwards() throws {
+    var (raft, _) = try makeRaft()
+    raft.withholdsVotes = true
+    try raft.campaign()
+    for _ in 0..<25 { raft.tick() }
+    #expect(raft.role == .follower)
+    raft.withholdsVotes = false
+    raft.tick()
+    #expect(raft.role == .candidate)
+  }
+
+  @Test func aMemberThatWithholdsItsVoteCampaignsForATransfer() throws {
+    var (raft, _) = try makeRaft()
+    try raft.step(Message(.heartbeat, to: 1, from: 2, term: 1))
+    raft.withholdsVotes = true
+    try raft.step(Message(.timeoutNow, to: 1, from: 2, term: 1))
+    #expect(raft.role == .candidate)
   }
 
   /// A restarted member has forgotten which leader's lease it must respect.
@@ -232,6 +266,16 @@ import Testing
     }
     try raft.step(Message(.vote, to: 1, from: 3, term: 2, logTerm: 1, index: 1))
     #expect(raft.term == 2 && raft.vote == 3)
+  }
+
+  @Test func withLeaseReadsTheOnlyVoterCampaignsAtOnceAfterARestart() throws {
+    var (raft, storage) = try makeRaft(voters: [1], terms: [1]) {
+      $0.checkQuorum = true
+      $0.readMode = .leaseBased
+    }
+    try raft.campaign()
+    try settle(&raft, storage)
+    #expect(raft.role == .leader)
   }
 
   /// The leader's lease relies on this member voting for no candidate, including itself.

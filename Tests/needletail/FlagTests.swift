@@ -346,7 +346,9 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
 
   @Test func eachServerOptionFlagHasADistinctEffectOnTheConfiguration() throws {
     var seen: Set = [String(reflecting: ServerOptions.standard)]
-    let values = ["true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar", "2"]
+    let values = [
+      "true", "false", "36", "8192", "2097152", "7us", "7s", "epoll", "never", "pwritev2", "scalar", "2", "leader",
+    ]
     for flag in FlagTable.server.flags where flag.store != nil {
       let accepted = values.lazy.filter { !flag.isDefaultValue($0) }.compactMap {
         try? given("\(flag)=\($0)").options()

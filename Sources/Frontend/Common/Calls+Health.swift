@@ -15,7 +15,7 @@ extension Calls {
     // fields because etcd never reports 0 for them.
     response.dbSizeInUse = max(4096, Int64(clamping: context.figures.sizes.liveBytes))
     response.leader =
-      node.reads.isOpen.load(ordering: .relaxed) ? identity.memberID : node.leader.load(ordering: .relaxed)
+      node.isSoleVoter.load(ordering: .relaxed) ? identity.memberID : node.leader.load(ordering: .relaxed)
     response.isLearner = node.isLearner.load(ordering: .relaxed)
     response.raftIndex = max(1, node.committed.load(ordering: .relaxed))
     response.raftTerm = node.term.load(ordering: .relaxed)
@@ -36,7 +36,7 @@ extension Calls {
     if node.isStopping.load(ordering: .relaxed) { return "etcdserver: server stopped" }
     if let damage = node.scrub.healthProblem { return damage }
     // Without a leader, neither writes nor linearizable reads can be served.
-    if !excludingLeader, needsReadIndex, node.leader.load(ordering: .relaxed) == 0 { return "RAFT NO LEADER" }
+    if !excludingLeader, !isSoleVoter, node.leader.load(ordering: .relaxed) == 0 { return "RAFT NO LEADER" }
     if !excludingLeader, state.isCatchingUp { return StatusError.catchingUp.message }
     let isFull = node.isLogFull.load(ordering: .relaxed) || node.isApplyStalled.load(ordering: .relaxed)
     return isFull && !excludingNoSpace ? "NOSPACE: no space left on the data directory's disk" : nil

@@ -78,7 +78,7 @@ extension Calls {
   /// False if the token is known to be invalid. Always true unless this member is the sole voter, because it may not
   /// have learned of the token yet.
   mutating func mayBeValid(_ token: [UInt8], _ connection: ConnectionPointer) -> Bool {
-    if token.isEmpty || needsReadIndex { return true }
+    if token.isEmpty || !isSoleVoter { return true }
     _ = view()
     callers.refresh(server)
     return (try? pass(token, connection)) != nil

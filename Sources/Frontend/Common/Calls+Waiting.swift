@@ -82,7 +82,7 @@ extension Calls {
     readsWait = false
   }
 
-  mutating func endConfirmedReads() { readsWait = needsReadIndex }
+  mutating func endConfirmedReads() { readsWait = !isSoleVoter }
 }
 
 extension UnsafeMutablePointer where Pointee == ReactorConnection {

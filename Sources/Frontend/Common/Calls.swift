@@ -32,9 +32,8 @@ struct Calls {
   private(set) var now_ns: UInt64 = 0
   var deadlines = CallDeadlines()
 
-  /// Other members may be ahead of this one, so linearizable reads need ReadIndex.
-  private(set) var needsReadIndex = false
-  /// Like `needsReadIndex`, but false under a read lease and while reads that are already confirmed are served.
+  private(set) var isSoleVoter = true
+  /// Linearizable reads need ReadIndex: see `ReadPath`. False while reads that are already confirmed are served.
   var readsWait = false
   var waiting = WaitingCalls()
   /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
@@ -83,17 +82,20 @@ struct Calls {
 
   mutating func beginBatch() {
     now_ns = monotonicNanoseconds()
-    // Load the flag once per batch. That suffices because every request of the batch was sent before this load.
-    needsReadIndex = !server.status.reads.isOpen.load(ordering: .acquiring)
+    // Decide once per batch. That suffices because every request of the batch was sent before now.
+    switch server.readPath {
+    case .soleVoter: (isSoleVoter, readsWait) = (true, false)
+    case .lease: (isSoleVoter, readsWait) = (false, false)
+    case .round: (isSoleVoter, readsWait) = (false, true)
+    }
     loadAuthState()
-    readsWait = needsReadIndex && !server.holdsLease
     chain.metrics.beginBatch(at: now_ns)
   }
 
   @inline(__always)
   mutating func loadAuthState() {
     // A sole voter serves every RPC, because it has applied everything that was ever committed.
-    chain.limits.state = needsReadIndex ? server.state : .voter
+    chain.limits.state = isSoleVoter ? .voter : server.state
     isAuthEnabled = server.status.users.isEnabled.load(ordering: .relaxed)
   }
 

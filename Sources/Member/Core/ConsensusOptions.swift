@@ -12,8 +12,12 @@ package struct ConsensusOptions: Sendable {
   /// The unit of the timeouts that no flag sets, such as those of dialing and pings. The simulator shortens it.
   package var second_ns: UInt64 = 1_000_000_000
   package var preVote = true
-  /// A leader that has recently heard from a quorum serves reads without a ReadIndex round. It relies on the clocks.
-  package var readsByLease = false
+  package var readLeases = ReadLeaseMode.none
+  /// Replaces the usual length of a promise. The simulator makes it longer than the election timeout, because Raft's own
+  /// timers would otherwise hide a broken promise.
+  package var promiseOverride_ns: UInt64?
+  /// A read that has waited this long for the nearest quorum gets a round to all voters.
+  package var wideRoundInterval_ns: UInt64 = 5_000_000
   /// Rejects membership changes that would lose the quorum.
   package var checksReconfiguration = true
   package var learnersMax = 1
@@ -34,9 +38,21 @@ package struct ConsensusOptions: Sendable {
 
   package var heartbeat_ns: UInt64 { heartbeat_ms * 1_000_000 }
   package var election_ns: UInt64 { election_ms * 1_000_000 }
+  /// How long this member promises to withhold its vote. A follower ignores vote requests for longer anyway, so a promise
+  /// delays no election.
+  package var promise_ns: UInt64 {
+    promiseOverride_ns ?? min(5 * heartbeat_ns, election_ns - min(election_ns, 2 * heartbeat_ns))
+  }
   /// How long a peer may take to respond.
   package var peerTimeout_ns: UInt64 { max(5 * second_ns, election_ns) }
   package var requestTimeout_ns: UInt64 { UInt64(max(0, requestTimeout_ms)) * 1_000_000 }
+}
+
+/// The values of `--read-leases`. See `ReadLeases`.
+package enum ReadLeaseMode: String, CaseIterable, Sendable {
+  case none
+  /// This member asks for promises while it leads, and gives them while it follows.
+  case leader
 }
 
 package struct LeaseOptions: Sendable {

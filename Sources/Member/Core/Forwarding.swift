@@ -23,6 +23,8 @@ struct Forwarding {
   private var changeCount = 0
   private var lastNumber: UInt64 = 0
   private var leader = Node.none
+  /// This member's term. A request about a lease carries it, which can save the leader a round.
+  var term: UInt64 = 0
   private var scan = ExpiryScan()
 
   init(_ id: NodeID) { self.id = id }
@@ -74,6 +76,7 @@ struct Forwarding {
       let caller = mutant(.forwardsWithoutCaller) ? .server : request.caller
       message.envelope = PeerRequest.Envelope(caller: caller, remaining_ns: request.deadline_ns - now_ns)
     }
+    if request.isAboutLease, route.version >= .directReads { message.term = term }
     effects.send(.request(message), on: route.connection)
     sent[lastNumber] = Sent(request: request, member: member, connection: route.connection)
   }

@@ -2,7 +2,7 @@
 
 package struct Instant: Sendable {
   package var monotonic_ns: UInt64
-  /// Also advances while the machine is suspended. Raft ticks follow it, so that a read lease cannot outlive a suspension.
+  /// Also advances while the machine is suspended. Read leases follow it, so that none outlives a suspension.
   package var boot_ns: UInt64
   /// Seconds since 1970. Only the IDs of new members depend on it.
   package var wall_s: Int

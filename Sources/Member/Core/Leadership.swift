@@ -24,33 +24,20 @@ struct Leadership {
 
   // MARK: Ticks
 
-  /// Reports all due ticks but one to Raft as missed. It must precede every read and message, so that no read lease
-  /// outlives a pause.
-  mutating func skipPause(_ node: RaftNode, now: Instant) {
-    guard now.boot_ns >= tick_ns + 2 * options.heartbeat_ns else { return }
-    let missed = (now.boot_ns - tick_ns) / options.heartbeat_ns - 1
-    if node.standing.role == .leader { isLate = true }
-    node.tick(missed: Int(missed))
-    tick_ns += missed * options.heartbeat_ns
-  }
-
-  mutating func tick(_ node: RaftNode, now: Instant) {
-    skipPause(node, now: now)
-    guard now.boot_ns >= tick_ns + options.heartbeat_ns else { return }
-    tick_ns += options.heartbeat_ns
+  /// Delivers one tick if any is due, and returns whether it did. The ticks that a pause has missed are dropped.
+  mutating func tick(_ node: RaftNode, now: Instant) -> Bool {
+    guard now.boot_ns >= tick_ns + options.heartbeat_ns else { return false }
+    let due = (now.boot_ns - tick_ns) / options.heartbeat_ns
+    if due > 1, node.standing.role == .leader { isLate = true }
+    tick_ns += due * options.heartbeat_ns
     node.tick()
+    return true
   }
 
   /// When the next tick is due, in monotonic time.
   func nextTick_ns(now: Instant) -> UInt64 {
     let due_ns = tick_ns + options.heartbeat_ns
     return now.monotonic_ns + (due_ns - min(due_ns, now.boot_ns))
-  }
-
-  /// When the read lease ends, in boot time. 0 without a lease.
-  func leaseEnd_ns(_ node: RaftNode) -> UInt64 {
-    let ticks = options.readsByLease ? node.raft.leaseTicks : 0
-    return ticks == 0 ? 0 : tick_ns + ticks * options.heartbeat_ns
   }
 
   // MARK: The leader

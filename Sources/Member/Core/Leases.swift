@@ -11,8 +11,11 @@ struct Leases {
   private struct Waiter {
     let request: MemberRequest
     let lease: Int64
-    /// The ReadIndex round that it waits for.
+    /// The ReadIndex round that must be granted, and the entry that must be applied.
     let round: UInt64
+    let index: UInt64
+
+    func isConfirmed(round granted: UInt64, applied: UInt64) -> Bool { round <= granted && index <= applied }
   }
 
   private enum Expiry {
@@ -42,6 +45,9 @@ struct Leases {
   private let options: ConsensusOptions
   private var table: LeaseTable
   private var waiting: [Waiter] = []
+  /// No request in `waiting` has an earlier round.
+  private var firstRound = UInt64.max
+  private var appliedIndex: UInt64 = 0
   private var scan = ExpiryScan()
   /// Maps a lease to the index of its grant or revocation that is committed but not yet reported as applied. Clients
   /// may already have seen that entry's result.
@@ -98,7 +104,7 @@ struct Leases {
 
   func appliedCheckpoint(of lease: Int64) -> Int64? { table.checkpoint(of: lease) }
 
-  /// Requests must see the grants and revocations among these entries. With other voters, the ReadIndex round of a
+  /// Requests must see the grants and revocations among these entries. With other voters, the confirmation of a
   /// request about one lease ensures that. A sole voter runs no rounds, and neither does a listing.
   mutating func willApply(_ list: ProposalList, isSoleVoter: Bool) {
     for proposal in list {
@@ -121,28 +127,33 @@ struct Leases {
   }
 
   mutating func applied(through index: UInt64) {
+    appliedIndex = index
     if !unsettled.isEmpty { unsettled = unsettled.filter { $0.value > index } }
     checkpoints.applied(through: index)
   }
 
   // MARK: Requests
 
-  mutating func add(_ request: MemberRequest, round: UInt64, _ effects: inout Effects) {
+  mutating func add(_ request: MemberRequest, round: UInt64, index: UInt64 = 0, _ effects: inout Effects) {
     do throws(StatusError) {
       guard waiting.count < Self.waitingMax else { throw .tooManyRequests }
-      waiting.append(Waiter(request: request, lease: try request.parsed { try LeaseRequest($0) }.id, round: round))
+      let lease = try request.parsed { try LeaseRequest($0) }.id
+      waiting.append(Waiter(request: request, lease: lease, round: round, index: index))
+      firstRound = min(firstRound, round)
       scan.include(request.deadline_ns)
     } catch {
       effects.reject(request.reply, error)
     }
   }
 
-  /// The requests whose round is granted.
+  /// The requests whose round is granted and whose entry is applied.
   mutating func takeConfirmed(round: UInt64) -> [MemberRequest] {
-    guard let first = waiting.first, first.round <= round else { return [] }
-    let confirmed = waiting.remove { [unsettled, checkpoints] in
-      $0.round <= round && unsettled[$0.lease] == nil && !checkpoints.isUndoing($0.lease)
+    guard !waiting.isEmpty, firstRound <= round else { return [] }
+    let confirmed = waiting.remove { [unsettled, checkpoints, appliedIndex] in
+      $0.isConfirmed(round: round, applied: appliedIndex) && unsettled[$0.lease] == nil
+        && !checkpoints.isUndoing($0.lease)
     }
+    firstRound = waiting.lazy.map(\.round).min() ?? .max
     return confirmed.map(\.request)
   }
 
@@ -223,11 +234,13 @@ struct Leases {
   /// Selects the leases to revoke. From here on they cannot be renewed.
   mutating func findExpired(round granted: UInt64, now_ns: UInt64) {
     guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return }
-    // Revoke nothing while a request that arrived in time waits for its authorization or its round. A request that
+    // Revoke nothing while a request that arrived in time waits for its authorization or confirmation. A request that
     // waits only for an entry about its lease does not delay the revocations.
     let hasTimelyRequest =
       authorizing.contains { $0 <= since_ns }
-      || waiting.contains { $0.request.received_ns <= since_ns && $0.round > granted }
+      || waiting.contains {
+        $0.request.received_ns <= since_ns && !$0.isConfirmed(round: granted, applied: appliedIndex)
+      }
     guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return }
     let most = options.leases.revocationsPerTick
     let found = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)

@@ -21,6 +21,10 @@ extension MemberCore {
       case .response(let response) where SnapshotTransfer.isOwn(response):
         snapshots.receive(response, now_ns: now_ns, &effects)
       case .response(let response): forwarding.receive(response, on: connection, membership.table, &effects)
+      case .readQuery(let round): receive(readQuery: round, on: connection, &effects)
+      case .readResponse(let response, let peer): receive(response, from: peer)
+      case .leaseOffer(let offer, let peer): receive(offer, from: peer, on: connection, &effects)
+      case .leaseReply(let reply, let peer): readLeases.take(reply, from: peer, now: now)
       case .met(let peer):
         // Have Raft probe the peer again, because it may have installed the snapshot that it was offered.
         if node.raft.progress[peer]?.state == .snapshot { node.reportSnapshot(peer, isSent: true) }
@@ -41,7 +45,8 @@ extension MemberCore {
     route(
       MemberRequest(
         rpc: rpc, body: request.body, reply: reply, caller: request.envelope?.caller ?? .server, target: nil,
-        received_ns: now_ns, deadline_ns: now_ns + remaining_ns, sender: peers.peer(on: connection)), &effects)
+        received_ns: now_ns, deadline_ns: now_ns + remaining_ns, sender: peers.peer(on: connection),
+        senderTerm: request.term), &effects)
   }
 
   // MARK: Raft
@@ -49,12 +54,12 @@ extension MemberCore {
   private mutating func receive(_ message: Message, _ effects: inout Effects) {
     // Without its member table, a member can neither vote nor follow.
     guard !node.isRescuing else { return }
-    leadership.skipPause(node, now: now)
+    updateLease()
     // A leader that this member cannot respond to counts as lost. Following it would look healthy while this member
     // falls behind.
     let isFromLeader = message.type == .append || message.type == .heartbeat || message.type == .snapshot
     if isFromLeader, !peers.canRespond(to: message.from, now_ns: now_ns) {
-      if node.standing.leader == message.from, !options.readsByLease { node.forgetLeader() }
+      if node.standing.leader == message.from, options.readLeases == .none { node.forgetLeader() }
       return
     }
     switch message.type {

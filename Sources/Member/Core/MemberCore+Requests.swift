@@ -23,7 +23,7 @@ extension MemberCore {
     case .leaseKeepAlive, .leaseTimeToLive:
       if lifecycle.isSoleVoter, leases.isSettled { return serveLease(request, &effects) }
       guard isLeader || lifecycle.isSoleVoter else { return forwarding.add(request, &effects) }
-      leases.add(request, round: lifecycle.isSoleVoter ? 0 : reads.wantRound(now_ns: now_ns), &effects)
+      awaitConfirmation(of: request, &effects)
     case .moveLeader where !isLeader: effects.reject(request.reply, MemberRules.notLeader)
     case .moveLeader, .memberAdd, .memberRemove, .memberPromote, .memberUpdate:
       guard isLeader else { return forwarding.add(request, &effects) }
@@ -52,6 +52,7 @@ extension MemberCore {
     forwarding.follow(leader: node.standing.leader, &effects)
     for connection in peers.takeClosed() { forwarding.connectionClosed(connection) }
     guard forwarding.hasUnsent else { return }
+    forwarding.term = node.standing.term
     for request in forwarding.dispatch(now_ns: now_ns, &effects, route: peers.route) { route(request, &effects) }
   }
 
@@ -106,6 +107,17 @@ extension MemberCore {
   }
 
   // MARK: Leases
+
+  private mutating func awaitConfirmation(of request: MemberRequest, _ effects: inout Effects) {
+    if lifecycle.isSoleVoter {
+      leases.add(request, round: 0, &effects)
+    } else if isConfirmed(bySenderOf: request) {
+      // Without this index, a lease that was just granted would look missing.
+      leases.add(request, round: 0, index: mutant(.renewalIgnoresCommit) ? 0 : node.standing.committed, &effects)
+    } else {
+      leases.add(request, round: reads.wantRound(now_ns: now_ns), &effects)
+    }
+  }
 
   mutating func maintainLeases(_ effects: inout Effects) {
     guard !leases.isUnused else { return }

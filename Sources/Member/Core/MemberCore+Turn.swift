@@ -6,7 +6,8 @@ import NeedletailWAL
 
 extension MemberCore {
   mutating func expire(_ effects: inout Effects) {
-    if needsTicks { leadership.tick(node, now: now) }
+    updateLease()
+    if needsTicks, leadership.tick(node, now: now) { readLeases.isOfferDue = true }
     if proposals.isExpiryDue(now_ns: now_ns) {
       let cause = TimeoutCause(
         id: identity.memberID, leader: node.standing.leader, voters: membership.table.config.voters,
@@ -20,7 +21,7 @@ extension MemberCore {
 
   mutating func flush(_ effects: inout Effects) throws(RaftNodeError) {
     needsTurn = false
-    leadership.skipPause(node, now: now)
+    updateLease()
     submit(&effects)
     try runRaft(&effects)
     let output = node.takeOutput()
@@ -35,11 +36,11 @@ extension MemberCore {
       if !output.committed.isEmpty { try apply(output.committed, &effects) }
       if !output.messages.isEmpty { send(output.messages, &effects) }
     }
+    if readLeases.isUsed { sendLeaseOffers(&effects) }
     if let grantedTicket { effects.append(.grantReads(ticket: grantedTicket)) }
     maintainLeases(&effects)
     if quotaAlarm.isDue { raiseQuotaAlarm(&effects) }
     try maintain(&effects)
-    if reads.canBegin { needsTurn = true }
     forwarding.recountChanges()
     if lifecycle.state == .removed, !proposals.isEmpty, !node.holdsCommitted {
       // No leader will send this member another commit.
@@ -64,13 +65,7 @@ extension MemberCore {
     {
       if proposals.submit(to: node, now_ns: now_ns, &effects) { needsTurn = true }
     }
-    if !lifecycle.isSoleVoter,
-      let round = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns, &effects)
-    {
-      effects.append(.record(.readRound(isRetry: round.isRetry)))
-      // If Raft drops the request, it is retried like a lost one.
-      try? node.readIndex(round.context)
-    }
+    if !lifecycle.isSoleVoter { beginReadRound(&effects) }
     if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
   }
 
@@ -123,7 +118,7 @@ extension MemberCore {
   }
 
   mutating func view() -> MemberView {
-    let leaseEnd_ns = leadership.leaseEnd_ns(node)
+    let leaseEnd_ns = lifecycle.state == .voter ? leaseEnd_ns() : 0
     return MemberView(
       state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
       isLeaderless: leadership.isLeaderless(now_ns: now_ns), isLearner: lifecycle.isLearner,

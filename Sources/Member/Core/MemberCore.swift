@@ -2,7 +2,8 @@
 // simulator are its two drivers. It has no thread, clock, socket, lock or logger; `.ci/core` checks that.
 //
 // Each part owns its state and knows no other part. The core routes between them: this file takes events, `+Requests` and
-// `+Peers` route what clients and peers send, `+Recovery` guards the member's history, and `+Turn` ends a turn.
+// `+Peers` route what clients and peers send, `+Reads` confirms reads, `+Recovery` guards the member's history, and
+// `+Turn` ends a turn.
 import Glibc
 import NeedletailMVCC
 import NeedletailMessages
@@ -24,6 +25,8 @@ package struct MemberCore: ~Copyable {
   var proposals: Proposals
   var peerProposals = PeerProposals()
   var reads: ReadIndex
+  var directReads: DirectReads
+  var readLeases: ReadLeases
   var forwarding: Forwarding
   var membership: Membership
   var leases: Leases
@@ -43,6 +46,8 @@ package struct MemberCore: ~Copyable {
   var abandoned = AbandonedCalls()
   /// The number of `authorize` effects without a result. None is added while the member stops.
   var authorizations = 0
+  /// When a round of reads last went to all voters.
+  var widened_ns: UInt64 = 0
   var published: MemberView?
   /// The last turn has left work that Raft has not seen.
   var needsTurn = true
@@ -63,6 +68,9 @@ package struct MemberCore: ~Copyable {
     log = LogHealth(options, isFull: node.log.isFull)
     proposals = Proposals(incarnation: incarnation, timeout_ns: options.requestTimeout_ns)
     reads = ReadIndex(incarnation: incarnation, options)
+    directReads = DirectReads(identity.memberID)
+    readLeases = ReadLeases(
+      identity.memberID, incarnation: incarnation, options, recorded_ns: node.termFile.withholding_ns, now: now)
     forwarding = Forwarding(identity.memberID)
     membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
     leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)
@@ -141,7 +149,7 @@ package struct MemberCore: ~Copyable {
     guard !needsTurn else { return now_ns }
     var due_ns = earlier(proposals.nextDeadline_ns, earlier(log.nextDeadline_ns(now_ns: now_ns), lifecycle.stopBy_ns))
     if needsTicks { due_ns = earlier(due_ns, leadership.nextTick_ns(now: now)) }
-    due_ns = earlier(due_ns, earlier(reads.nextDeadline_ns, forwarding.nextDeadline_ns))
+    due_ns = earlier(due_ns, earlier(nextReadDeadline_ns(), forwarding.nextDeadline_ns))
     due_ns = earlier(due_ns, earlier(membership.nextDeadline_ns, leases.nextDeadline_ns(isLeading: isLeading)))
     due_ns = earlier(due_ns, history.nextDeadline_ns)
     return earlier(due_ns, earlier(snapshots.nextDeadline_ns, peers.nextDeadline_ns))
@@ -197,6 +205,8 @@ package struct MemberCore: ~Copyable {
     history.follow(table)
     peers.follow(
       table.records.isEmpty ? MemberTable(listed: history.lastKnownMembers) : table, now_ns: now_ns, &effects)
+    // A member that has become the only voter campaigns at once.
+    updateLease()
     lifecycle.membersChanged(table, node, &effects)
     firstContact.warnOfFlags(hasOthers: lifecycle.hasOthers, &effects)
   }
@@ -281,6 +291,8 @@ package struct MemberCore: ~Copyable {
     proposals.checkInvariants()
     peerProposals.checkInvariants()
     reads.checkInvariants()
+    directReads.checkInvariants()
+    readLeases.checkInvariants()
     forwarding.checkInvariants()
     membership.checkInvariants()
     leases.checkInvariants()

@@ -96,8 +96,8 @@ package struct MemberView: Equatable {
   var isSoleVoter: Bool
   var isLogFull: Bool
   var logStall_ns: UInt64
-  /// See `ReadGate.holdsLease`. Both are 0 without a lease.
-  var leaseEnd_ns: UInt64
+  /// See `ReadGate.leaseCovers`. Both are 0 without a lease.
+  package internal(set) var leaseEnd_ns: UInt64
   var leaseCommitted: UInt64
 }
 

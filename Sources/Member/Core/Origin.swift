@@ -54,6 +54,8 @@ package struct MemberRequest: Sendable {
   let deadline_ns: UInt64
   /// The member that has sent it. Nil if a client has.
   package var sender: NodeID?
+  /// See `PeerRequest.term`.
+  var senderTerm: UInt64?
   /// This member has checked the caller against an auth state that is newer than the request.
   var isAuthorized = false
 

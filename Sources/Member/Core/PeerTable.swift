@@ -8,6 +8,10 @@ struct PeerTable {
     case message(Message)
     case request(PeerRequest)
     case response(PeerResponse)
+    case readQuery(round: UInt64)
+    case readResponse(ReadResponse, from: NodeID)
+    case leaseOffer(LeaseOffer, from: NodeID)
+    case leaseReply(LeaseReply, from: NodeID)
     /// The peer has connected, perhaps as a new process.
     case met(NodeID)
     case rejected(PeerRejection, by: Handshake.HistoryMatch)
@@ -52,6 +56,14 @@ struct PeerTable {
     guard let i = link(to: peer), let connection = links[i].connection(channel) else { return nil }
     return PeerRoute(connection: connection, version: links[i].version)
   }
+
+  /// The control connection, if the peer knows the frames of direct reads and read leases.
+  func readConnection(to peer: NodeID) -> ConnectionID? {
+    link(to: peer).flatMap { links[$0].version >= .directReads ? links[$0].connection(.control) : nil }
+  }
+
+  /// All connections for which `readConnection` is not nil.
+  var readConnections: [ConnectionID] { links.compactMap { readConnection(to: $0.peer) } }
 
   func peer(on connection: ConnectionID) -> NodeID? { session(connection).map { sessions[$0].peer } }
 
@@ -259,6 +271,10 @@ struct PeerTable {
       return .message(message)
     case .request(let request) where isOpen && !isDialed: return .request(request)
     case .response(let response) where isOpen && isDialed: return .response(response)
+    case .readQuery(let round) where isOpen && !isDialed: return .readQuery(round: round)
+    case .readResponse(let response) where isOpen && isDialed: return .readResponse(response, from: peer)
+    case .leaseOffer(let offer) where isOpen && !isDialed: return .leaseOffer(offer, from: peer)
+    case .leaseReply(let reply) where isOpen && isDialed: return .leaseReply(reply, from: peer)
     case .ping(let sent_ns) where isOpen:
       if !isDialed { sessions[i].signaled(now_ns: now_ns) }
       effects.send(.pong(sent_ns), on: connection)

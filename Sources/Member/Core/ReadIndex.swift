@@ -2,6 +2,9 @@
 //
 // A response confirms only the reads that were wanted before its round began. A round without a response is retried,
 // and the earlier attempts stay valid, so a round trip may take longer than the retry interval.
+//
+// A few rounds begin as soon as they are wanted. Further ones are spread over the round trip, so that a read waits little
+// for its round to begin, and the number of messages does not grow with the number of reads.
 import NeedletailRaft
 
 struct ReadIndex {
@@ -16,9 +19,17 @@ struct ReadIndex {
     let begun_ns: UInt64
   }
 
-  /// The limit on rounds in flight. Reactors keep the actual number low: see `ReadPacing`.
-  private static var inFlightMax: Int { 8 }
-  private static var retriedMax: Int { 64 }
+  /// Why a round begins.
+  enum Reason { case wanted, newLeader, timeout }
+
+  /// The rounds that begin without a pause. Reactors keep the actual number low: see `ReadPacing`.
+  private static var unpacedMax: Int { 8 }
+  /// The age of the oldest round in flight is about one round trip. The pause between two rounds is this fraction of it,
+  /// and at least `pauseMin_ns`.
+  private static var roundsPerTrip: UInt64 { 32 }
+  private static var pauseMin_ns: UInt64 { 100_000 }
+  private static var inFlightMax: Int { 256 }
+  private static var retriedMax: Int { 512 }
 
   /// Distinguishes this process's rounds from those of an earlier one.
   private let incarnation: UInt64
@@ -35,15 +46,26 @@ struct ReadIndex {
   private var confirmed: [(grant: Grant, index: UInt64)] = []
   private var lastLeader = (id: Node.none, term: UInt64(0))
   private(set) var granted = Grant()
+  /// When the last confirmed round began.
+  private(set) var confirmedSince_ns: UInt64 = 0
 
   init(incarnation: UInt64, _ options: ConsensusOptions) { (self.incarnation, self.options) = (incarnation, options) }
 
   var isIdle: Bool { !isWanted && inFlight.isEmpty && retried.isEmpty && confirmed.isEmpty }
-  var canBegin: Bool { isWanted && inFlight.count < Self.inFlightMax }
 
-  /// When to retry the newest round.
-  var nextDeadline_ns: UInt64? {
-    inFlight.last.map { $0.begun_ns + (mutant(.retryForgetsRounds) ? options.second_ns : options.election_ns) / 2 }
+  /// When a round begins next, because it is wanted or as a retry.
+  var nextDeadline_ns: UInt64? { isWanted ? earlier(beginning_ns, retry_ns) : retry_ns }
+
+  /// When a wanted round may begin.
+  private var beginning_ns: UInt64? {
+    guard inFlight.count >= Self.unpacedMax else { return 0 }
+    guard inFlight.count < Self.inFlightMax else { return nil }
+    let (oldest_ns, newest_ns) = (inFlight[0].begun_ns, inFlight[inFlight.count - 1].begun_ns)
+    return newest_ns + max(Self.pauseMin_ns, (newest_ns - oldest_ns) / Self.roundsPerTrip)
+  }
+
+  private var retry_ns: UInt64? {
+    inFlight.first.map { $0.begun_ns + (mutant(.retryForgetsRounds) ? options.second_ns : options.election_ns) / 2 }
   }
 
   /// The entry that has to be applied before anything can be granted.
@@ -60,15 +82,15 @@ struct ReadIndex {
     return last.round + 1
   }
 
-  /// The context for Raft, if a round must begin now.
+  /// The number of a round that must begin now, if any.
   mutating func begin(
     leader: NodeID, term: UInt64, now_ns: UInt64, _ effects: inout Effects
-  ) -> (context: [UInt8], isRetry: Bool)? {
+  ) -> (round: UInt64, reason: Reason)? {
     // Retry at once under a new leader, which does not know the requests that its predecessor received.
     let isNewLeader = leader != Node.none && (leader, term) != lastLeader
     let hasLostLeader = isNewLeader && lastLeader.id != Node.none
     if isNewLeader { lastLeader = (leader, term) }
-    let isRetry = nextDeadline_ns.map { isNewLeader || $0 <= now_ns } ?? false
+    let isRetry = retry_ns.map { isNewLeader || $0 <= now_ns } ?? false
     if isRetry {
       retried = mutant(.retryForgetsRounds) ? [] : (retried + inFlight).suffix(Self.retriedMax)
       inFlight = []
@@ -78,11 +100,16 @@ struct ReadIndex {
         return nil
       }
     }
-    guard isRetry || canBegin else { return nil }
+    guard isRetry || (isWanted && beginning_ns ?? .max <= now_ns) else { return nil }
     isWanted = false
     last.round += 1
     inFlight.append(Round(grant: last, begun_ns: now_ns))
-    return (withUnsafeBytes(of: (incarnation.littleEndian, last.round.littleEndian)) { [UInt8]($0) }, isRetry)
+    return (last.round, !isRetry ? .wanted : isNewLeader ? .newLeader : .timeout)
+  }
+
+  /// The context of a round that takes Raft's path.
+  func context(of round: UInt64) -> [UInt8] {
+    withUnsafeBytes(of: (incarnation.littleEndian, round.littleEndian)) { [UInt8]($0) }
   }
 
   mutating func confirm(_ read: ReadState) {
@@ -93,15 +120,19 @@ struct ReadIndex {
         UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
       )
     }
+    if origin == incarnation || mutant(.readsOfFormerLife) { confirm(round: number, index: read.index) }
+  }
+
+  mutating func confirm(round number: UInt64, index: UInt64) {
     func isConfirmed(_ round: Round) -> Bool { round.grant.round <= number }
-    guard origin == incarnation || mutant(.readsOfFormerLife),
-      var grant = (inFlight.last(where: isConfirmed) ?? retried.last(where: isConfirmed))?.grant
-    else { return }
+    guard let round = inFlight.last(where: isConfirmed) ?? retried.last(where: isConfirmed) else { return }
+    var grant = round.grant
+    confirmedSince_ns = round.begun_ns
     // The confirmed round began after all earlier rounds, so it confirms them too.
     inFlight.removeAll(where: isConfirmed)
     if !retried.isEmpty { retried.removeAll(where: isConfirmed) }
     if mutant(.grantsLaterTickets) { grant.ticket += 1 }
-    confirmed.append((grant, read.index))
+    confirmed.append((grant, index))
   }
 
   /// Advances `granted` for the applied index. Returns false if it did not advance.

@@ -18,6 +18,7 @@ package final class MemberInbox: Sendable {
   let reports: ApplyReports
   private let options: ConsensusOptions
   private let clock: @Sendable () -> UInt64
+  private let bootClock: @Sendable () -> UInt64
   /// Makes the driver take a turn.
   package let wake: @Sendable () -> Void
   /// Proposals are linked through their first word, so that queuing one allocates nothing.
@@ -25,14 +26,15 @@ package final class MemberInbox: Sendable {
   private let mail = Guarded(Mail())
   private let hasMail = Atomic(false)
 
-  /// `clock` is monotonic, in ns.
+  /// The clocks are those of `Instant`.
   package init(
     _ recovered: some OpenedStore, _ status: NodeStatus, _ options: ConsensusOptions,
-    clock: @escaping @Sendable () -> UInt64,
+    clock: @escaping @Sendable () -> UInt64, bootClock: @escaping @Sendable () -> UInt64,
     wake: @escaping @Sendable () -> Void
   ) {
     assert(MemoryLayout<Proposal>.offset(of: \.next) == 0)
-    (self.status, self.options, self.clock, self.wake) = (status, options, clock, wake)
+    (self.status, self.options, self.wake) = (status, options, wake)
+    (self.clock, self.bootClock) = (clock, bootClock)
     reports = ApplyReports(applied: recovered.applied, revision: recovered.revision)
   }
 
@@ -116,7 +118,7 @@ package final class MemberInbox: Sendable {
   /// Calls `body` with nil once this member has applied all writes acknowledged before the call, or with an error if
   /// that cannot be confirmed. `body` may run on any thread.
   package func afterReadIndex(_ body: @escaping @Sendable (StatusError?) -> Void) {
-    guard !status.reads.isOpen.load(ordering: .relaxed) else { return body(nil) }
+    guard status.readPath(boot_ns: bootClock()) == .round else { return body(nil) }
     guard !status.isStopping.load(ordering: .relaxed) else { return body(.stopped) }
     if status.reads.join(now_ns: clock(), { body($0 ? nil : .timedOut) }) { wake() }
   }

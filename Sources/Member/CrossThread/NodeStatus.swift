@@ -13,6 +13,8 @@ package final class NodeStatus: Sendable {
   /// There has been no leader for three election timeouts. Streams that require a leader end.
   package let isLeaderless = Atomic<Bool>(false)
   package let isLearner = Atomic<Bool>(false)
+  /// See `Lifecycle.isSoleVoter`.
+  package let isSoleVoter = Atomic<Bool>(true)
   private let stateWord = Atomic<UInt8>(MemberState.bootstrapping.rawValue)
   package let requestTimeout_ns: UInt64
   package let users = UserBoard()
@@ -111,6 +113,12 @@ package final class NodeStatus: Sendable {
     return isServing && users.isProvisional.load(ordering: .acquiring) ? .recovering : state
   }
 
+  /// The one rule for serving a linearizable read. Call it after the read has arrived, and before its snapshot is pinned.
+  @inline(__always) package func readPath(boot_ns: @autoclosure () -> UInt64) -> ReadPath {
+    if isSoleVoter.load(ordering: .acquiring) { return .soleVoter }
+    return reads.leaseCovers(applied: applied.load(ordering: .acquiring), boot_ns: boot_ns) ? .lease : .round
+  }
+
   /// A quorum has elected a leader, and this member follows it and serves requests. A replica needs no leader.
   package var hasJoinedQuorum: Bool {
     (leader.load(ordering: .acquiring) != 0 || replica != nil) && (state == .voter || state == .learner)
@@ -131,7 +139,7 @@ package final class NodeStatus: Sendable {
     isLogFull.update(to: view.isLogFull)
     logStall_ns.store(view.logStall_ns, ordering: .relaxed)
     reads.publishLease(until_ns: view.leaseEnd_ns, committed: view.leaseCommitted)
-    reads.isOpen.update(to: view.isSoleVoter)
+    isSoleVoter.update(to: view.isSoleVoter)
   }
 
   func record(_ measurement: Measurement) {
@@ -165,7 +173,7 @@ package final class NodeStatus: Sendable {
 
   /// Whether this member is the leader or the sole voter.
   package func leads(_ identity: StoreIdentity) -> Bool {
-    reads.isOpen.load(ordering: .relaxed) || leader.load(ordering: .relaxed) == identity.memberID
+    isSoleVoter.load(ordering: .relaxed) || leader.load(ordering: .relaxed) == identity.memberID
   }
 
   deinit {

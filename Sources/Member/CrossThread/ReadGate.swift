@@ -9,9 +9,18 @@
 import NeedletailThreads
 import Synchronization
 
+/// Why a linearizable read that has arrived may be served from the store, or that it must wait.
+package enum ReadPath {
+  /// No other member can commit.
+  case soleVoter
+  /// No other member can be elected yet, and the store has all that this member has committed. The member then also
+  /// knows its leader and every valid token, so no other request has a reason to wait either.
+  case lease
+  /// The read must wait for a ticket of the `ReadGate`.
+  case round
+}
+
 package final class ReadGate: Sendable {
-  /// This member is the sole voter, so reads need no ReadIndex.
-  package let isOpen = Atomic<Bool>(true)
   /// The ticket that reads join now.
   private let ticket = Atomic<UInt64>(1)
   /// The highest ticket for which a ReadIndex request is wanted.
@@ -40,11 +49,16 @@ package final class ReadGate: Sendable {
 
   // MARK: Reactors
 
-  /// Whether reads that have arrived may be served at once from a store at index `applied`. The store must have reached
-  /// the commit index, because a follower may have acknowledged a write that is not yet applied here.
-  package func holdsLease(applied: UInt64, boot_ns: @autoclosure () -> UInt64) -> Bool {
+  /// The store must have reached the commit index, because a follower may have acknowledged a write that is not yet
+  /// applied here. See `NodeStatus.readPath`.
+  @inline(__always) func leaseCovers(applied: @autoclosure () -> UInt64, boot_ns: () -> UInt64) -> Bool {
+    // In the other order, an old index could be paired with a new lease.
+    holdsLease(boot_ns: boot_ns()) && committed.load(ordering: .sequentiallyConsistent) <= applied()
+  }
+
+  @inline(__always) package func holdsLease(boot_ns: @autoclosure () -> UInt64) -> Bool {
     let end_ns = leaseEnd_ns.load(ordering: .sequentiallyConsistent)
-    return end_ns != 0 && boot_ns() < end_ns && applied >= committed.load(ordering: .sequentiallyConsistent)
+    return end_ns != 0 && boot_ns() < end_ns
   }
 
   /// Joins the open ticket. No request is sent for it until `want` is called.

@@ -27,6 +27,10 @@ package enum PeerFrame {
     case pong = 5
     case request = 6
     case response = 7
+    case readQuery = 8
+    case readResponse = 9
+    case leaseOffer = 10
+    case leaseReply = 11
   }
 
   package static let preface: [UInt8] = Array("NEEDPR".utf8) + [0, 1]

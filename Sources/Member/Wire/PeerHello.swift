@@ -8,8 +8,10 @@ package enum PeerVersion: UInt8, Comparable, Sendable {
   case envelopes = 2
   /// Hellos name the sender's history and the members' disks, and a rejection carries its sender's hello.
   case histories = 3
+  /// The frames of direct reads and of read leases, and the sender's term in forwarded requests about leases.
+  case directReads = 4
 
-  package static let supported = first.rawValue...histories.rawValue
+  package static let supported = first.rawValue...directReads.rawValue
 
   package static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
 }

@@ -12,6 +12,10 @@ package indirect enum PeerMessage: Equatable, Sendable {
   case pong(UInt64)
   case request(PeerRequest)
   case response(PeerResponse)
+  case readQuery(round: UInt64)
+  case readResponse(ReadResponse)
+  case leaseOffer(LeaseOffer)
+  case leaseReply(LeaseReply)
 
   package var kind: PeerFrame.Kind {
     switch self {
@@ -22,6 +26,10 @@ package indirect enum PeerMessage: Equatable, Sendable {
     case .pong: .pong
     case .request: .request
     case .response: .response
+    case .readQuery: .readQuery
+    case .readResponse: .readResponse
+    case .leaseOffer: .leaseOffer
+    case .leaseReply: .leaseReply
     }
   }
 
@@ -39,12 +47,15 @@ package indirect enum PeerMessage: Equatable, Sendable {
     case .hello(let hello): hello.write(to: &out)
     case .rejection(let rejection): rejection.write(to: &out)
     case .raft(let message): PeerFrame.write(message, to: &out)
-    case .ping(let number), .pong(let number): out.appendNumber(number)
+    case .ping(let number), .pong(let number), .readQuery(let number): out.appendNumber(number)
     case .request(let request): request.write(to: &out)
     case .response(let response):
       out.appendNumber(response.number)
       out.appendNumber(UInt64(response.status))
       out += response.body
+    case .readResponse(let response): response.write(to: &out)
+    case .leaseOffer(let offer): offer.write(to: &out)
+    case .leaseReply(let reply): reply.write(to: &out)
     }
   }
 
@@ -60,6 +71,10 @@ package indirect enum PeerMessage: Equatable, Sendable {
     case .response:
       let (number, status) = (try reader.number(), try reader.number())
       self = .response(PeerResponse(number: number, status: UInt32(truncatingIfNeeded: status), body: reader.rest()))
+    case .readQuery: self = .readQuery(round: try reader.number())
+    case .readResponse: self = .readResponse(try ReadResponse(&reader))
+    case .leaseOffer: self = .leaseOffer(try LeaseOffer(&reader))
+    case .leaseReply: self = .leaseReply(try LeaseReply(&reader))
     }
   }
 }
@@ -67,9 +82,10 @@ package indirect enum PeerMessage: Equatable, Sendable {
 /// A request that the receiving member executes.
 ///
 ///     8   the request's number on this member
-///     8   the method; the top bit says that an envelope follows
+///     8   the method; the top bit says that an envelope follows, and the next bit that a term does
 ///         the envelope: 8 the remaining time in ns, 1 the kind of caller, and for a user 1 its proof, 8 its auth revision
 ///         and its name as a field
+///     8   the sender's term
 ///         the request message
 package struct PeerRequest: Equatable, Sendable {
   /// Since `PeerVersion.envelopes`.
@@ -82,10 +98,13 @@ package struct PeerRequest: Equatable, Sendable {
     .leaseKeepAlive, .leaseTimeToLive, .hashKV, .snapshot, .memberAdd, .memberRemove, .memberPromote, .memberUpdate,
   ]
   private static var envelopeBit: UInt64 { 1 << 63 }
+  private static var termBit: UInt64 { 1 << 62 }
 
   package let number: UInt64
   let method: UInt16
   package internal(set) var envelope: Envelope?
+  /// In requests about leases, since `PeerVersion.directReads`.
+  package internal(set) var term: UInt64?
   let body: [UInt8]
 
   init(number: UInt64, _ rpc: RPC, _ body: [UInt8]) {
@@ -94,7 +113,7 @@ package struct PeerRequest: Equatable, Sendable {
 
   fileprivate func write(to out: inout [UInt8]) {
     out.appendNumber(number)
-    out.appendNumber(UInt64(method) | (envelope == nil ? 0 : Self.envelopeBit))
+    out.appendNumber(UInt64(method) | (envelope == nil ? 0 : Self.envelopeBit) | (term == nil ? 0 : Self.termBit))
     if let envelope {
       out.appendNumber(envelope.remaining_ns)
       switch envelope.caller {
@@ -106,6 +125,7 @@ package struct PeerRequest: Equatable, Sendable {
         out.appendField(user.name)
       }
     }
+    if let term { out.appendNumber(term) }
     out += body
   }
 
@@ -117,6 +137,7 @@ package struct PeerRequest: Equatable, Sendable {
       let remaining_ns = try reader.number()
       envelope = Envelope(caller: try PeerRequest.caller(&reader), remaining_ns: remaining_ns)
     }
+    if word & Self.termBit != 0 { term = try reader.number() }
     body = reader.rest()
   }
 

@@ -54,6 +54,7 @@ struct Configuration {
     options.http.showsHandlingTimes = flags[.metrics] == "extensive"
     options.node.autoCompaction.mode = try flags.autoCompaction()
     cluster = try ClusterConfiguration(flags, &options.plan)
+    if flags.isOn(.leaseReads), flags[.readLeases] == nil { options.node.consensus.readLeases = .leader }
     configuredRequestBytes = options.node.requestLimit
     deriveLimits(flags)
     try deriveTimeouts()

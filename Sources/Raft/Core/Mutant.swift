@@ -30,9 +30,10 @@ package enum Mutant: String, CaseIterable, Sendable {
   case snapshotWithoutMembers
   case snapshotOverNewerLog
   case droppedProposalCommits
-  case leaseKeptThroughTransfer
-  case leaseFromResponse
-  case missedTicksForgotten
+  case leaseAfterTimeoutNow
+  case leaseDuringChange
+  case promiseIgnoredInOwnTerm
+  case promiserCampaigns
   case preVoteBumpsTerm
   case promiseIgnored
   case pausedPeerNeverResumed

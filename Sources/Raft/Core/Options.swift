@@ -1,10 +1,10 @@
 // The options of a member. All members of a cluster should use the same timing and protocol options.
 
+/// How a follower treats its leader. In both modes, a leader skips a round only under `Raft.holdsLease`.
 package enum ReadMode: Sendable {
-  /// A round of heartbeats confirms leadership for each batch of reads.
   case safe
-  /// A valid leader lease replaces the round; see `ReadRounds`. Requires `checkQuorum`, and clocks that drift apart by
-  /// at most `leaseDriftTicks` per election timeout.
+  /// The follower never forgets a recent leader, and ignores vote requests for an election timeout after a restart.
+  /// Leaders before release 0.7.0 derive a lease from that alone. Requires `checkQuorum`.
   case leaseBased
 }
 
@@ -36,13 +36,11 @@ package struct RaftOptions {
   /// Runs a pre-vote before each election, so that a member that cannot win does not disrupt the cluster.
   package var preVote = false
   package var readMode = ReadMode.safe
-  /// A ReadIndex round contacts only as many followers as a quorum needs. If one is down, the next heartbeat reaches
-  /// all. A follower that forms a quorum with the leader gets its response without a round.
+  /// A ReadIndex round contacts only the nearest quorum: see `Raft.widenReadRound`. A follower that forms a quorum with
+  /// the leader gets its response without a round.
   package var minimizesReadRounds = false
   /// A probe that is repeated carries no entries. On a slow link, each heartbeat would queue another copy of them.
   package var repeatsProbesEmpty = false
-  /// The lease ends this many ticks early, to allow for clock drift.
-  package var leaseDriftTicks = 2
   /// Followers drop proposals instead of forwarding them to the leader.
   package var disableProposalForwarding = false
   /// Configuration changes are not validated against the current configuration when they are proposed.
@@ -83,6 +81,5 @@ package struct RaftOptions {
     if readMode == .leaseBased, !checkQuorum {
       throw .badOptions("CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased")
     }
-    if leaseDriftTicks < 0 { throw .badOptions("lease drift ticks must not be negative") }
   }
 }

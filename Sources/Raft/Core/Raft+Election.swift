@@ -11,9 +11,21 @@ enum Campaign {
 }
 
 extension Raft {
+  /// A candidate votes for itself.
+  var mayCampaign: Bool { !withholdsVotes || mutant(.promiserCampaigns) }
+
+  /// A transfer is exempt, because its leader gave up the lease when it sent TimeoutNow.
+  func withholdsVote(from m: Message) -> Bool {
+    guard withholdsVotes, m.type == .vote || m.type == .preVote, m.context != Campaign.transferContext else {
+      return false
+    }
+    return m.term > term || !mutant(.promiseIgnoredInOwnTerm)
+  }
+
   mutating func campaignIfAllowed(_ kind: Campaign) {
     if role == .leader { return debug("\(hex(id)) ignoring MsgHup because already leader") }
     if !isPromotable { return warn("\(hex(id)) is unpromotable and can not campaign") }
+    if kind != .transfer, !mayCampaign { return info("\(hex(id)) withholds its vote and can not campaign") }
     if hasUnappliedConfigChanges {
       return warn(
         "\(hex(id)) cannot campaign at term \(term) since there are still pending configuration changes to apply")
@@ -98,8 +110,10 @@ extension Raft {
   var hasRecentLeader: Bool {
     guard options.checkQuorum, electionElapsed < options.electionTicks else { return false }
     if leader != Node.none { return true }
-    // A restarted member has forgotten its leader, whose lease may still be valid.
+    // A restarted member has forgotten its leader, whose lease may still be valid. No lease can rely on the only voter,
+    // because it commits its whole log at a restart.
     return options.readMode == .leaseBased && isRestart && now < UInt64(options.electionTicks)
+      && tracker.config.voters.all.ids != [id]
   }
 
   mutating func stepCandidate(_ m: Message) throws(RaftError) {
@@ -130,7 +144,7 @@ extension Raft {
     let tally = tracker.tally()
     info("\(hex(id)) has received \(tally.granted) \(m.type) votes and \(tally.rejected) vote rejections")
     switch tally.result {
-    case .won where role == .preCandidate: campaign(.election)
+    case .won where role == .preCandidate: if mayCampaign { campaign(.election) }
     case .won:
       // The others can form a quorum before this member's term and vote are durable. If it led now and crashed, it
       // could win the same term again, and append other entries at the same indexes.

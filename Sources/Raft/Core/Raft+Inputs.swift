@@ -1,18 +1,11 @@
 // The inputs that the application calls, and accessors for Raft's state.
 
 extension Raft {
-  /// Advances the logical clock by one tick. After a pause, the caller must deliver the missed ticks before any other
-  /// call, or a lease could outlast its real duration.
+  /// Advances the logical clock by one tick. Drop the ticks that were missed during a pause. They would start an
+  /// election before the messages that arrived meanwhile are processed.
   package mutating func tick() {
     now += 1
     if role == .leader { tickHeartbeat() } else { tickElection() }
-  }
-
-  /// Accounts for the ticks missed during a pause. They count only against leases. They must not trigger an election,
-  /// because messages that arrived during the pause have not been processed yet.
-  package mutating func tick(missed count: Int) {
-    if mutant(.missedTicksForgotten) { return }
-    now += UInt64(count)
   }
 
   /// Starts an election now. With lease reads, it does nothing if a leader was heard from recently: that leader's lease

@@ -240,7 +240,7 @@ extension Raft {
 
   private mutating func sendTimeoutNow(to other: NodeID) {
     // The transferee may be elected as soon as this arrives, however late, so the lease is void for this term.
-    if !mutant(.leaseKeptThroughTransfer) { isLeaseVoid = true }
+    if !mutant(.leaseAfterTimeoutNow) { isLeaseVoid = true }
     send(Message(.timeoutNow, to: other))
   }
 }

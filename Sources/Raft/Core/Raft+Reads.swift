@@ -1,14 +1,28 @@
 // Linearizable reads: see `ReadRounds`.
 
+/// What the application needs to confirm reads by other means than `Raft.readIndex`.
+package struct ReadStanding {
+  package let voters: JointQuorum
+  /// Only then does a leader's commit index cover all that earlier leaders have committed.
+  package let hasCommittedInTerm: Bool
+  /// This member leads, and no other can be elected while a quorum of `voters` withholds its votes.
+  package let permitsLease: Bool
+}
+
 extension Raft {
   private var hasCommittedInTerm: Bool {
     log.termOrZero(at: log.committed) == term || mutant(.readsBeforeTermCommits)
   }
 
-  /// The context for appends and heartbeats. Responses echo it, which confirms reads and renews the lease.
-  var readContext: [UInt8] {
-    if reads.waiting.isEmpty, options.readMode != .leaseBased { return [] }
-    return ReadRounds.Position(read: reads.latest, tick: now).context
+  /// A pending change may leave another member as the only voter. That member withholds no vote, and commits its whole
+  /// log at a restart.
+  private var permitsLease: Bool {
+    role == .leader && !isLeaseVoid && hasCommittedInTerm && (!isChangingMembers || mutant(.leaseDuringChange))
+  }
+
+  /// Mutating for the same reason as `standing()`.
+  package mutating func readStanding() -> ReadStanding {
+    ReadStanding(voters: tracker.config.voters, hasCommittedInTerm: hasCommittedInTerm, permitsLease: permitsLease)
   }
 
   /// The number of pending read contexts.
@@ -29,7 +43,7 @@ extension Raft {
   }
 
   private mutating func startRead(_ m: Message) {
-    if options.readMode == .leaseBased, holdsLease { return respondToRead(m, index: log.committed) }
+    if holdsLease, permitsLease { return respondToRead(m, index: log.committed) }
     if formsQuorumWithLeader(m) { return respondToRead(m, index: log.committed) }
     reads.add(m, commit: log.committed)
     respondToConfirmedReads()
@@ -44,25 +58,10 @@ extension Raft {
     return tracker.config.voters.voteResult { $0 == id || $0 == m.from } == .won || mutant(.askerIsQuorum)
   }
 
-  /// Whether no other leader can have been elected yet, assuming bounded clock drift.
-  ///
-  /// A quorum grants no vote for `electionTicks` of its own ticks after it heard from this leader. The members' ticks
-  /// are not aligned, so up to one tick at either end may take no real time. `leaseDriftTicks` is the remaining margin.
-  package var holdsLease: Bool { leaseTicks > 0 }
-
-  /// The number of ticks for which the lease remains valid, including the current one.
-  package var leaseTicks: UInt64 {
-    guard role == .leader, !isLeaseVoid, hasCommittedInTerm,
-      let start = reads.leaseStart(tracker.config.voters, leader: id, now: now)
-    else { return 0 }
-    let end = start + UInt64(options.electionTicks)
-    return end - min(end, now + 1 + UInt64(options.leaseDriftTicks))
-  }
-
   /// Records the read context that a follower echoed in a response of this term.
   mutating func acknowledgeReads(_ m: Message) {
-    guard let position = ReadRounds.Position(m.context) else { return }
-    reads.acknowledge(m.from, position, now: now)
+    guard !m.context.isEmpty else { return }
+    reads.acknowledge(m.context, from: m.from)
     respondToConfirmedReads()
   }
 
@@ -80,15 +79,32 @@ extension Raft {
     }
   }
 
+  // MARK: Rounds
+
   private mutating func beginRound() {
-    let voters = tracker.config.voters
+    let (voters, own) = (tracker.config.voters, id)
     guard options.minimizesReadRounds, !voters.isJoint, voters.incoming.contains(id) else {
       return broadcastHeartbeat()
     }
-    let needed = voters.incoming.ids.count / 2
-    let others = reads.mostRecentlyConfirming(needed, of: voters.incoming, leader: id)
-    if others.count == needed { sendHeartbeats(to: others) } else { broadcastHeartbeat() }
+    if !reads.isWide,
+      let nearest = reads.confirmations.soonest(voters.incoming.count / 2, where: { $0 != own && voters.contains($0) })
+    {
+      return sendHeartbeats(to: nearest)
+    }
+    reads.askedAllVoters()
+    sendHeartbeats(to: voters.incoming.ids.filter { $0 != own })
   }
+
+  /// Sends the next round to all voters, and sends it at once if a read waits for a round to fewer. Their responses show
+  /// which voters are nearest now. With `minimizesReadRounds`, call it every few milliseconds while reads wait: that
+  /// interval bounds what a stalled follower adds to a read.
+  package mutating func widenReadRound() {
+    reads.isWide = true
+    if reads.awaitsNarrowRound { reads.needsRound = true }
+  }
+
+  /// Whether `widenReadRound` would send a round. Mutating for the same reason as `standing()`.
+  package mutating func awaitsNarrowRound() -> Bool { reads.awaitsNarrowRound }
 
   // MARK: Batches
 

@@ -30,7 +30,7 @@ extension Raft {
     send(
       Message(
         .append, to: other, logTerm: previousTerm, index: previous, entries: entries, commit: log.committed,
-        context: readContext))
+        context: reads.context))
     let commit = log.committed
     tracker.progress.update(other) {
       $0.sent(entries: entries.count, bytes: entries.payloadSize)
@@ -58,10 +58,14 @@ extension Raft {
     return true
   }
 
-  mutating func broadcastHeartbeat() { sendHeartbeats(to: tracker.progress.ids.filter { $0 != id }) }
+  mutating func broadcastHeartbeat() {
+    // A wide round that is due stays due, because a heartbeat without waiting reads shows no member's distance.
+    if !reads.waiting.isEmpty { reads.askedAllVoters() }
+    sendHeartbeats(to: tracker.progress.ids.filter { $0 != id })
+  }
 
   mutating func sendHeartbeats(to others: [NodeID]) {
-    let context = readContext
+    let context = reads.context
     for other in others {
       guard let progress = tracker.progress[other] else { continue }
       // Cap the commit index at `match`. Beyond it, the follower's entries may differ from the leader's.

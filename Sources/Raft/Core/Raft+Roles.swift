@@ -33,7 +33,7 @@ extension Raft {
     pendingConfigIndex = 0
     uncommittedSize = 0
     reads = ReadRounds()
-    isLeaseVoid = false
+    (holdsLease, isLeaseVoid) = (false, false)
   }
 
   mutating func becomeFollower(term: UInt64, leader: NodeID) {
@@ -91,7 +91,8 @@ extension Raft {
 
   mutating func tickElection() {
     electionElapsed += 1
-    if isPromotable, electionElapsed >= randomizedElectionTicks {
+    // The timer keeps running while votes are withheld, so the campaign follows at the first tick afterwards.
+    if isPromotable, electionElapsed >= randomizedElectionTicks, mayCampaign {
       electionElapsed = 0
       attempt("election") { (raft) throws(RaftError) in try raft.handle(Message(.hup, from: raft.id)) }
     }
@@ -108,7 +109,7 @@ extension Raft {
         }
       }
       // Abort a transfer that has taken an election timeout, and accept proposals again.
-      if role == .leader { transferee = Node.none }
+      if role == .leader, transferee != Node.none { abandonTransfer() }
     }
     if role != .leader { return }
     if heartbeatElapsed >= options.heartbeatTicks {
@@ -121,5 +122,13 @@ extension Raft {
 
   private mutating func attempt(_ what: String, _ body: (inout Raft) throws(RaftError) -> Void) {
     do { try body(&self) } catch { debug("error occurred during \(what): \(error)") }
+  }
+
+  private mutating func abandonTransfer() {
+    transferee = Node.none
+    guard isLeaseVoid, options.readMode == .leaseBased else { return }
+    warn(
+      "a leadership transfer has failed, so this leader has no read lease until the next election: run move-leader again"
+    )
   }
 }

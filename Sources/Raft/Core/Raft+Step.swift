@@ -3,6 +3,7 @@
 extension Raft {
   /// `m` must be validated or locally generated.
   mutating func handle(_ m: Message) throws(RaftError) {
+    if withholdsVote(from: m) { return info("\(hex(id)) ignored \(m.type) from \(hex(m.from)): it withholds its vote") }
     if m.term > term {
       if !handleHigherTerm(m) { return }
     } else if m.term != 0, m.term < term {

@@ -19,6 +19,12 @@ package struct Raft {
   var log: RaftLog
   /// Set while the application cannot do a leader's work. The member then does not campaign.
   package var isUnfit = false
+  /// Set while a leader's read lease may rely on this member. It then ignores vote requests of every term and does not
+  /// campaign, except in a leadership transfer.
+  package var withholdsVotes = false
+  /// Set while a quorum withholds its votes for this leader. Reads then need no round. The application must bring it up
+  /// to date after reads have arrived, and before Raft handles them.
+  package var holdsLease = false
   /// See `RaftOptions.promised`. The application clears it once the durable log reaches that entry again.
   package var promised: EntryID?
   package internal(set) var tracker: Tracker
@@ -52,7 +58,7 @@ package struct Raft {
   var heartbeatElapsed = 0
   package internal(set) var randomizedElectionTicks = 0
   var random: UInt64
-  /// The member started with a stored term, so it may have followed a leader whose lease is still valid.
+  /// The member started with a stored term, so it may have followed a leader with a lease. See `ReadMode`.
   let isRestart: Bool
 
   // The state as of the last `Ready`.

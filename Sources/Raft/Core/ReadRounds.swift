@@ -12,47 +12,29 @@ struct ReadRounds {
     var index: UInt64
   }
 
-  /// The message context: the latest read's number, and the tick at which the message was sent.
-  struct Position: Equatable {
-    var read: UInt64
-    var tick: UInt64
-
-    init(read: UInt64, tick: UInt64) {
-      self.read = read
-      self.tick = tick
-    }
-
-    init?(_ context: [UInt8]) {
-      guard context.count == 16 else { return nil }
-      func number(_ from: Int) -> UInt64 { (0..<8).reduce(0) { $0 | UInt64(context[from + $1]) << UInt64($1 * 8) } }
-      self.init(read: number(0), tick: number(8))
-    }
-
-    var context: [UInt8] {
-      withUnsafeBytes(of: (read.littleEndian, tick.littleEndian)) { [UInt8]($0) }
-    }
-  }
-
-  private struct Ack {
-    var id: NodeID
-    /// The highest read number that the member echoed.
-    var read: UInt64
-    /// The latest send tick that the member echoed, plus one.
-    var tickAfter: UInt64
-  }
-
   private(set) var waiting: [Waiting] = []
   /// The number of the last read that was confirmed; `waiting` begins after it.
   private var confirmed: UInt64 = 0
-  private var acks: [Ack] = []
+  private(set) var confirmations = Confirmations()
   /// Reads that arrived before the first commit of this term.
   private var postponed: [Message] = []
   /// The number of contexts in `waiting` and `postponed`.
   private(set) var contexts = 0
   /// A read has arrived since the last round of heartbeats was sent.
   var needsRound = false
+  /// The next round goes to all voters. See `Raft.widenReadRound`.
+  var isWide = false
+  /// The last read that all voters were asked to confirm.
+  private var latestWide: UInt64 = 0
 
   var latest: UInt64 { confirmed + UInt64(waiting.count) }
+  /// A read waits whose round has not gone to all voters.
+  var awaitsNarrowRound: Bool { !waiting.isEmpty && latestWide < latest }
+
+  /// The context for appends and heartbeats. Responses echo it.
+  var context: [UInt8] { waiting.isEmpty ? [] : withUnsafeBytes(of: latest.littleEndian) { [UInt8]($0) } }
+
+  mutating func askedAllVoters() { (isWide, latestWide) = (false, latest) }
 
   mutating func add(_ request: Message, commit: UInt64) {
     waiting.append(Waiting(request: request, index: commit))
@@ -72,40 +54,18 @@ struct ReadRounds {
     return taken
   }
 
-  /// Records the position that a member echoed in this term.
-  mutating func acknowledge(_ id: NodeID, _ position: Position, now: UInt64) {
-    // Clamp the values, because this leader never sent larger ones.
-    var read = min(position.read, latest)
-    var tickAfter = min(position.tick, now) + 1
-    if mutant(.readPositionReused) { read = latest }
-    if mutant(.leaseFromResponse) { tickAfter = now + 1 }
-    if let at = acks.firstIndex(where: { $0.id == id }) {
-      acks[at].read = max(acks[at].read, read)
-      acks[at].tickAfter = max(acks[at].tickAfter, tickAfter)
-    } else {
-      acks.append(Ack(id: id, read: read, tickAfter: tickAfter))
-    }
-  }
-
-  /// Up to `count` voters, preferring those that confirmed the most recent reads.
-  func mostRecentlyConfirming(_ count: Int, of voters: MemberSet, leader: NodeID) -> [NodeID] {
-    var chosen: [NodeID] = []
-    for _ in 0..<count {
-      var best: Ack?
-      for ack in acks where ack.id != leader && voters.contains(ack.id) && !chosen.contains(ack.id) {
-        if best.map({ ($0.read, $0.tickAfter, $0.id) < (ack.read, ack.tickAfter, ack.id) }) ?? true { best = ack }
-      }
-      if let best { chosen.append(best.id) }
-    }
-    return chosen
+  /// Records the context that a member echoed in this term.
+  mutating func acknowledge(_ context: [UInt8], from id: NodeID) {
+    guard context.count == 8 else { return }
+    let echoed = context.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
+    // Clamp the number, because this leader never sent a larger one.
+    confirmations.record(mutant(.readPositionReused) ? latest : min(echoed, latest), from: id)
   }
 
   /// Removes and returns the reads that a quorum has confirmed. `leader` is this member, which confirms all reads.
   mutating func takeConfirmed(_ voters: JointQuorum, leader: NodeID) -> [Waiting] {
-    let (latest, acks) = (latest, acks)
-    let quorum = voters.committedIndex { id in
-      id == leader ? latest : acks.first { $0.id == id }?.read
-    }
+    let (latest, confirmations) = (latest, confirmations)
+    let quorum = voters.committedIndex { $0 == leader ? latest : confirmations[$0] }
     let reached = min(quorum, latest)
     if reached <= confirmed { return [] }
     let count = Int(reached - confirmed)
@@ -115,16 +75,5 @@ struct ReadRounds {
     confirmed = reached
     if waiting.isEmpty { needsRound = false }
     return taken
-  }
-
-  /// The last tick at which a quorum is known to have followed this leader, or nil if there is none.
-  ///
-  /// The lease starts when the messages that a quorum acknowledged were sent, not when the responses arrived. Each of
-  /// those members received its message after that tick, and grants no vote for an election timeout from then on.
-  func leaseStart(_ voters: JointQuorum, leader: NodeID, now: UInt64) -> UInt64? {
-    let quorum = voters.committedIndex { id in
-      id == leader ? now + 1 : acks.first { $0.id == id }?.tickAfter
-    }
-    return quorum == 0 || quorum == .max ? nil : quorum - 1
   }
 }

@@ -68,10 +68,10 @@ extension Metric {
 
   private static let member: [Metric] = [
     Metric("etcd_server_has_leader", .gauge, "Whether a leader exists.") {
-      $0.node.leader.now != 0 || $0.node.reads.isOpen.load(ordering: .relaxed) ? 1 : 0
+      $0.node.leader.now != 0 || $0.node.isSoleVoter.load(ordering: .relaxed) ? 1 : 0
     },
     Metric("etcd_server_is_leader", .gauge, "Whether this member is the leader.") {
-      $0.node.leader.now == $0.memberID || $0.node.reads.isOpen.load(ordering: .relaxed) ? 1 : 0
+      $0.node.leader.now == $0.memberID || $0.node.isSoleVoter.load(ordering: .relaxed) ? 1 : 0
     },
     Metric("etcd_server_is_learner", .gauge, "Whether this member is a learner.") {
       $0.node.isLearner.load(ordering: .relaxed) ? 1 : 0
@@ -113,6 +113,9 @@ extension Metric {
     ) { $0.node.failedReadRounds.now },
     Metric("needletail_read_rounds_total", .counter, "ReadIndex requests, one per batch of reads.") {
       $0.node.reads.rounds.now
+    },
+    Metric("needletail_read_lease_held", .gauge, "1 while this member has a read lease.") {
+      $0.node.reads.holdsLease(boot_ns: bootNanoseconds()) ? 1 : 0
     },
     version("etcd_server_version", "server_version", Version.compatible, "Compatible etcd version."),
     version("etcd_cluster_version", "cluster_version", Version.clusterLabel, "Cluster version."),

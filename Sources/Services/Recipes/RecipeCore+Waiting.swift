@@ -29,7 +29,7 @@ extension RecipeCore {
         // One claim is enough. Otherwise, calls at two members could overwrite each other's claims forever.
         if confirmation != .claim, modRevision != keys[place.key]?.written?.modRevision, !mutant(.winsWithoutClaim) {
           propose(.transaction(place.claiming), for: call, .claiming)
-        } else if confirmation == nil, call.hasWaited, readsWait, !mutant(.winsUnconfirmed) {
+        } else if confirmation == nil, call.hasWaited, !isSoleVoter, !mutant(.winsUnconfirmed) {
           confirm(call)
         } else {
           won(call, place, header)
@@ -102,7 +102,7 @@ extension RecipeCore {
   // MARK: Winning
 
   /// The only voter's view is always current.
-  private var readsWait: Bool { !inbox.status.reads.isOpen.load(ordering: .relaxed) }
+  private var isSoleVoter: Bool { inbox.status.isSoleVoter.load(ordering: .relaxed) }
 
   private func confirm(_ call: RecipeCall) {
     guard call.step != .confirming else { return }

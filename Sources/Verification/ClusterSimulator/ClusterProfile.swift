@@ -6,6 +6,10 @@ import NeedletailSimulator
 struct ClusterProfile {
   let initialMembers: Int
   let options: ConsensusOptions
+  /// Each process draws its own heartbeat interval, election timeout and `--read-leases`, and the rate of its clock.
+  let variesFlags: Bool
+  /// Promises outlast the election timeout, so that only they protect a read lease.
+  let electsEarly: Bool
   /// The largest quota of any member. Negative for none.
   let quotaBytes: Int64
   /// One-way latency. A round trip takes up to a quarter of the election timeout.
@@ -33,9 +37,9 @@ struct ClusterProfile {
   let contenders: Int
 
   init(_ random: inout SimulatedRandom, _ settings: ClusterSettings) {
-    initialMembers = settings.clocks == .unbounded ? 3 : random.pick([1, 2, 3, 3, 3, 3, 5, 5])
+    initialMembers = settings.clocks == .unbounded ? 3 : random.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 5])
     var options = ClusterProfile.options(&random)
-    if settings.clocks == .unbounded { options.readsByLease = true }
+    if settings.clocks == .unbounded { options.readLeases = .leader }
     self.options = options
     quotaBytes = random.chance(perMille: 300) ? random.between(20_000...38_000) : -1
     // Deployments with distant members use a long election timeout.
@@ -53,6 +57,19 @@ struct ClusterProfile {
     (aimedPerMille, leaderPerMille) = (random.pick([0, 200, 400, 700]), random.pick([0, 300, 700]))
     leaseIDs = random.between(1...5)
     contenders = random.pick([0, 0, 0, 2, 3])
+    (variesFlags, electsEarly) = (random.chance(perMille: 400), random.chance(perMille: 400))
+  }
+
+  /// The options of one process.
+  func processOptions(_ random: inout SimulatedRandom) -> ConsensusOptions {
+    var own = options
+    if variesFlags {
+      own.heartbeat_ms = options.heartbeat_ms * random.pick([3, 5, 10, 10]) / 10
+      own.election_ms = options.election_ms * random.pick([7, 10, 10, 15]) / 10
+      if random.chance(perMille: 200) { own.readLeases = .none }
+    }
+    if electsEarly { own.promiseOverride_ns = own.election_ns * (variesFlags ? random.pick([1, 2, 3]) : 2) }
+    return own
   }
 
   /// Omits some kinds and makes others dominate. With the same mix in every run, the faults would mask each other, and
@@ -75,7 +92,8 @@ struct ClusterProfile {
     options.election_ms = 10 * options.heartbeat_ms
     options.requestTimeout_ms = 500 + 2 * Int(options.election_ms)
     options.preVote = random.chance(perMille: 600)
-    options.readsByLease = random.chance(perMille: 400)
+    options.readLeases = random.chance(perMille: 400) ? .leader : .none
+    options.wideRoundInterval_ns = random.pick([500_000, 5_000_000])
     options.checksReconfiguration = random.chance(perMille: 500)
     (options.catchUpEntries, options.catchUpBytes) = (20, random.pick([4_000, 1 << 20]))
     options.retainedBytes = random.pick([0, 0, 128 << 10, 1 << 30])

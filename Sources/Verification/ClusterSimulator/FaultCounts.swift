@@ -9,10 +9,11 @@ package struct FaultCounts: Sendable, Equatable {
     case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
     case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
     case wipedFirstMember, wipedQuorum, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
-    case leasedRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress, watchNotification,
+    case leasedRead, directRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress,
+      watchNotification,
       watchCompacted,
       quotaReached, quotaPassed
-    case aimedFault, isolation, freeze, diskStall, knownLeaseFault, leaseReplaced, leaseCheckpoint, checkpointUndone
+    case aimedFault, isolation, freeze, suspension, diskStall, leaseReplaced, leaseCheckpoint, checkpointUndone
     case lockWon, lockCancelled, lockCleanup
 
     package var name: String {
@@ -51,6 +52,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .removal: "members removed"
       case .leaderRemoval: "leaders removed"
       case .leasedRead: "reads under a lease"
+      case .directRead: "indexes for direct reads"
       case .leaseExpiry: "leases expired"
       case .watchEvents: "watch responses with events"
       case .watchProgress: "watch progress responses"
@@ -85,7 +87,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .isolation: "members cut off"
       case .freeze: "frozen machines"
       case .diskStall: "stalled disks"
-      case .knownLeaseFault: "runs ended by a known fault of read leases"
+      case .suspension: "suspended machines"
       case .leaseReplaced: "leases replaced"
       case .leaseCheckpoint: "lease checkpoints"
       case .checkpointUndone: "lease checkpoints undone"
@@ -109,8 +111,8 @@ package struct FaultCounts: Sendable, Equatable {
     for kind in Kind.allCases { self[kind] += other[kind] }
   }
 
-  /// The kinds that never occurred. Two are excluded, because they are outcomes and not goals.
-  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded && $0 != .knownLeaseFault } }
+  /// The kinds that never occurred. One is excluded, because it is an outcome and not a goal.
+  package var missing: [Kind] { Kind.allCases.filter { self[$0] == 0 && $0 != .stranded } }
 
   package var summary: String {
     Kind.allCases.map { "\(self[$0]) \($0.name)" }.joined(separator: ", ")

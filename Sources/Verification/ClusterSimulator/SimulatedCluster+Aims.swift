@@ -8,7 +8,7 @@ import NeedletailSimulator
 
 struct Aim {
   enum Moment: CaseIterable {
-    case campaigned, won, beganTransfer, foundExpiredLease, askedLeader, confirmedReads
+    case campaigned, won, beganTransfer, foundExpiredLease, askedLeader, confirmedReads, committedChange
 
     fileprivate var faults: [Fault] {
       switch self {
@@ -16,7 +16,8 @@ struct Aim {
       case .won, .foundExpiredLease: [.stallDisk, .powerCut, .kill, .crashBetweenEffects, .isolate, .pause]
       case .beganTransfer: [.isolate, .delay, .freeze, .kill]
       case .askedLeader: [.bounce]
-      case .confirmedReads: [.isolate, .delay, .freeze]
+      case .committedChange: [.pause, .stallDisk, .isolate]
+      case .confirmedReads: [.isolate, .delay, .freeze, .suspend]
       }
     }
   }
@@ -36,6 +37,7 @@ extension SimulatedCluster {
     aims.append(Aim(moment: moment, number: number, random: random.fork()))
     let needsElection = moment == .campaigned || moment == .won
     if moment == .beganTransfer || (needsElection && random.chance(perMille: 500)) { try moveLeader(&random) }
+    if moment == .committedChange { try reconfigure(&random) }
   }
 
   /// The fault follows the current step, and precedes the member's next.
@@ -59,6 +61,11 @@ extension SimulatedCluster {
     guard hasWorkload, disaster == nil else { return }
     let new = process.node.standing.role
     if new != role, new == .candidate || new == .leader { reach(new == .leader ? .won : .campaigned, member) }
+    if new == .leader, process.node.standing.isChangingMembers {
+      // Members disagree about the voters until all have applied the change.
+      if random.chance(perMille: 50) { readEverywhere() }
+      if process.node.holdsCommitted { reach(.committedChange, member) }
+    }
     if let lease = process.runner.core.expiredLeases.first {
       reach(.foundExpiredLease, member)
       // The requests arrive before the turn that proposes the revocation.
@@ -67,6 +74,7 @@ extension SimulatedCluster {
     for effect in process.runner.effects.list {
       switch effect {
       case .peer(.send(_, .raft(let message))): noteMoments(sending: message, member)
+      case .peer(.send(_, .readQuery)): reach(.askedLeader, member)
       case .grantReads where new == .leader: reach(.confirmedReads, member)
       // The round may be the one that precedes an expiry.
       case .record(.readRound) where new == .leader: replaceOverdueLease(at: member)
@@ -89,11 +97,15 @@ extension SimulatedCluster {
   /// Call when the first entry of a term is acknowledged. A deposed leader and its followers may not know it yet.
   func readEverywhere() { for member in members { read(at: member) } }
 
-  /// Sends a linearizable read that no history records. The checks of `+Reads` need none.
+  /// Sends a linearizable read that no history records. The checks of `+Reads` need none. A learner rejects such reads,
+  /// and gets a health check instead.
   func read(at member: SimulatedMember) {
     guard hasWorkload else { return }
     later(0) { cluster in
       guard member.isAwake, cluster.phase != .quiet else { return }
+      guard member.process?.state != .learner else {
+        return try cluster.guarded(member) { $0.inbox.afterReadIndex { _ in } }
+      }
       try cluster.send(SimulatedRequest(RangeRequest(.key(SimulatedClient.keys[0]))), to: member)
     }
   }

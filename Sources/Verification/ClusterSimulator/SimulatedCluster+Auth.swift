@@ -60,15 +60,18 @@ extension SimulatedCluster {
     }
   }
 
+  /// A commit that failed on a full disk has published its permissions, which the oracle may not know yet.
+  private func isAheadOfOracle(_ member: SimulatedMember) -> Bool {
+    member.process?.status.isApplyStalled.load(ordering: .relaxed) == true
+  }
+
   private func localProbe(by caller: Proposer, _ member: SimulatedMember) -> SimulatedRequest {
     var range = RangeRequest(.key(Array("k0".utf8)))
     range.serializable = true
     let request = SimulatedRequest(range)
     request.caller = caller
     request.onResponse = { [unowned self] response in
-      // A commit that failed on a full disk has published its permissions, which the oracle may not know yet.
-      guard caller != .root, response.error == nil,
-        member.process?.status.isApplyStalled.load(ordering: .relaxed) == false,
+      guard caller != .root, response.error == nil, member.process != nil, !isAheadOfOracle(member),
         !auth.mayHavePermitted(caller, since: member.enforcedIndex)
       else { return }
       throw Violation("\(member) served a read that the auth state since entry \(member.enforcedIndex) forbids")
@@ -85,7 +88,9 @@ extension SimulatedCluster {
     request.caller = caller
     request.onResponse = { [unowned self, since = auth.acknowledgedIndex] response in
       // Version 1 of the peer protocol does not carry the caller.
-      guard response.error == nil, !profile.mixesVersions, !auth.mayHavePermitted(caller, since: since) else { return }
+      guard response.error == nil, !profile.mixesVersions, !auth.mayHavePermitted(caller, since: since),
+        leader().map(isAheadOfOracle) != true
+      else { return }
       throw Violation("a request through \(member) succeeded that the auth state since entry \(since) forbids")
     }
     return request

@@ -11,7 +11,7 @@ enum Fault: CaseIterable {
   case partition, stall, reset, blockDialing, limitBandwidth
   case slowDisk, breakLog, breakTree, fillDisk, damageLog, damageTree, wipeDisk
   case reconfigure, transfer
-  case isolate, delay, freeze, bounce, stallDisk
+  case isolate, delay, freeze, suspend, bounce, stallDisk
 
   var weight: Int {
     switch self {
@@ -61,6 +61,7 @@ extension SimulatedCluster {
     case .isolate: isolate(member, &random)
     case .delay: delay(member, &random)
     case .freeze: freeze(member, &random)
+    case .suspend: suspend(member, for_ns: min(timeouts(50...300, &random), 500_000_000))
     case .bounce: bounce(member, &random)
     case .stallDisk:
       member.diskStalledUntil_ns = now_ns + timeouts(50...400, &random)
@@ -105,10 +106,19 @@ extension SimulatedCluster {
     later(lead_ns) { if $0.isHostile { $0.pause(member, for_ns: pause_ns) } }
   }
 
-  /// Slows the member's clock. With read leases, it slows by at most the tenth that they tolerate
-  /// (docs/internals/raft.md).
+  /// Pauses the process together with the machine's monotonic clock.
+  func suspend(_ member: SimulatedMember, for_ns pause_ns: Int64) {
+    guard member.isAwake else { return }
+    member.clock.suspend(for_ns: pause_ns, at: now_ns)
+    faults[.suspension] += 1
+    pause(member, for_ns: pause_ns)
+  }
+
+  /// Read leases tolerate a tenth (docs/internals/raft.md).
+  var slowestClockPerMille: Int64 { options.readLeases == .none ? 500 : 900 }
+
   private func skew(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
-    setClock(of: member, perMille: random.between(options.readsByLease ? 900...1000 : 500...1000))
+    setClock(of: member, perMille: random.between(slowestClockPerMille...1000))
     faults[.skew] += 1
     note("the clock of \(member) runs at \(member.clock.ratePerMille) per mille")
   }

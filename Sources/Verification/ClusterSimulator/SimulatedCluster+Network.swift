@@ -198,6 +198,8 @@ extension PeerMessage {
   /// S4: the version that has introduced its encoding.
   fileprivate var version: PeerVersion {
     switch self {
+    case .readQuery, .readResponse, .leaseOffer, .leaseReply: .directReads
+    case .request(let request) where request.term != nil: .directReads
     case .request(let request) where request.envelope != nil: .envelopes
     case .raft(let message) where message.remaining_ns != nil: .envelopes
     default: .first

@@ -9,8 +9,9 @@ import NeedletailWAL
 
 extension SimulatedCluster {
   func instant(_ member: SimulatedMember) -> Instant {
-    let local_ns = member.clock.read(at: now_ns)
-    return Instant(monotonic_ns: local_ns, boot_ns: local_ns + 5_000_000_000, wall_s: Int(now_ns / 1_000_000_000))
+    Instant(
+      monotonic_ns: member.clock.read(at: now_ns), boot_ns: member.clock.readBootTime(at: now_ns),
+      wall_s: Int(now_ns / 1_000_000_000))
   }
 
   func schedule(_ event: SimulatedProcess.Event, _ member: SimulatedMember, after delay_ns: Int64) {
@@ -103,11 +104,7 @@ extension SimulatedCluster {
       try invariants.check(config: recovered.applier.members.config, at: tree.applied.index, of: member.description)
     }
     member.isForced = false
-    var options = options
-    if profile.mixesVersions, disaster == nil, random.chance(perMille: 500) {
-      options.versions = PeerVersion.first.rawValue...random.pick([PeerVersion.first, .envelopes]).rawValue
-      faults[.oldVersion] += 1
-    }
+    let options = drawFlags(of: member)
     let process = try SimulatedProcess(
       recovered, tree, options, quotaBytes: profile.quotaBytes(ofMember: member.number),
       seeds: (random.next(), random.next()), now: instant(member)
@@ -116,7 +113,6 @@ extension SimulatedCluster {
       coverage.add($0)
       observe($0, process, node.standing)
     }
-    if recovered.opened.termFile.promised != nil { forgetLease(process) }
     (member.process, process.state, process.started_ns) = (process, process.status.state, now_ns)
     coverage.add(from: .bootstrapping, to: process.state)
     hash.add(UInt64(member.number) << 32 | tree.applied.index)
@@ -127,6 +123,21 @@ extension SimulatedCluster {
     if !process.unapplied.isEmpty { applySoon(member, process) }
     if process.state == .rescuing { disturbLog(ofRescuing: member) }
     if !member.survivors.isEmpty { superviseWiped(member) }
+  }
+
+  /// The options of a process that starts now.
+  private func drawFlags(of member: SimulatedMember) -> ConsensusOptions {
+    member.clock.suspend(for_ns: 0, at: now_ns)
+    if let scripted = member.scriptedOptions { return scripted }
+    var own = hasWorkload && disaster == nil ? profile.processOptions(&random) : options
+    if hasWorkload, isHostile, disaster == nil, profile.variesFlags {
+      member.clock.setRate(perMille: random.between(slowestClockPerMille...1000), at: now_ns)
+    }
+    if profile.mixesVersions, disaster == nil, random.chance(perMille: 500) {
+      own.versions = PeerVersion.first.rawValue...random.pick([PeerVersion.first, .envelopes, .histories]).rawValue
+      faults[.oldVersion] += 1
+    }
+    return own
   }
 
   func isDeviceFault(_ error: any Error) -> Bool {
@@ -241,7 +252,7 @@ extension SimulatedCluster {
   /// Runs one step of a process, and schedules the work that follows. A device error ends the process, as in a server.
   func guarded(_ member: SimulatedMember, _ body: (SimulatedProcess) throws -> Void) throws {
     guard let process = member.process else { return }
-    process.signals.now_ns = member.clock.read(at: now_ns)
+    (process.signals.now_ns, process.signals.boot_ns) = (member.clock.read(at: now_ns), instant(member).boot_ns)
     do {
       try body(process)
       if member.process === process { try deliverResponses(member, process) }

@@ -4,7 +4,8 @@
 // C2: while a member would serve a read without a round, no other member has led a later term, and its store has every
 //     acknowledged write.
 // C3: a granted ticket covers every write that was acknowledged while reads could join it.
-// C4: a follower grants a ticket only after a response to a request that it has sent since the ticket was closed.
+// C4: a follower grants a ticket only after a response to a request that it has sent since the ticket was closed. For a
+//     direct read, it needs such responses without a later term from a quorum of the leader's voters.
 
 import NeedletailMember
 import NeedletailRaft
@@ -14,14 +15,30 @@ struct TicketLedger {
   /// The tickets that are closed and not granted, each with the last entry that was acknowledged before.
   fileprivate var closed: [(ticket: UInt64, acknowledged: UInt64)] = []
   fileprivate var lastClosed: UInt64 = 0
-  /// Maps the context of a ReadIndex request to the last ticket that was closed before it was sent.
+  /// Map the context of a ReadIndex request, and the round of a direct read, to the last ticket that was closed before it
+  /// was first sent.
   fileprivate var asked: [[UInt8]: UInt64] = [:]
+  private var queried: [UInt64: UInt64] = [:]
+  /// The responses to direct reads that cover a ticket which is not confirmed yet.
+  private var responses: [(from: NodeID, ticket: UInt64, response: ReadResponse)] = []
   fileprivate var confirmed: UInt64 = 0
-}
 
-/// Ends a run without a failure. A follower protects the leader's read lease by ignoring votes, but in two cases it
-/// votes too early: after it has discarded its log, and after a late rejection of a pre-vote has raised its term.
-struct KnownLeaseFault: Error {}
+  mutating func asked(round: UInt64) { queried[round] = queried[round] ?? lastClosed }
+
+  /// `own` is the process's member.
+  fileprivate mutating func take(_ response: ReadResponse, from sender: NodeID, own: (id: NodeID, term: UInt64)) {
+    responses.append((sender, queried[response.round] ?? 0, response))
+    for (_, ticket, leading) in responses {
+      guard let index = leading.index else { continue }
+      let supported = index.voters.committedIndex { voter in
+        guard voter != own.id else { return own.term <= leading.term ? .max : nil }
+        return responses.last { $0.from == voter && $0.response.term <= leading.term }?.ticket
+      }
+      confirmed = max(confirmed, index.isFinal ? ticket : min(ticket, supported))
+    }
+    responses.removeAll { [confirmed] in $0.ticket <= confirmed }
+  }
+}
 
 extension SimulatedCluster {
   /// Call before the core gets the event.
@@ -35,15 +52,15 @@ extension SimulatedCluster {
       for entry in message.entries {
         process.tickets.confirmed = max(process.tickets.confirmed, process.tickets.asked[entry.data] ?? 0)
       }
-    case .peer(.received(_, .raft(let message))) where message.type == .preVoteResponse && message.reject:
-      if message.term > standing.term, standing.role == .follower, standing.leader != Node.none { forgetLease(process) }
+    case .peer(.received(_, .raft(let message))) where message.type == .vote || message.type == .preVote:
+      noteVoteRequest(message, process)
+    case .peer(.received(let connection, .readResponse(let response))):
+      let socket = Int(connection.rawValue)
+      if response.index != nil { faults[.directRead] += 1 }
+      process.tickets.take(
+        response, from: sockets[socket ^ 1].member.id, own: (sockets[socket].member.id, standing.term))
     default: break
     }
-  }
-
-  /// See `KnownLeaseFault`. The member's clock may be a tenth slow.
-  func forgetLease(_ process: SimulatedProcess) {
-    process.ignoresLeaseUntil_ns = now_ns + Int64(options.election_ns) * 10 / 9
   }
 
   func checkCauses(sent message: Message, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
@@ -52,8 +69,6 @@ extension SimulatedCluster {
       guard message.term > max(member.promise.term, process.startTerm), !process.promises.isIncomplete else { return }
       throw Violation("\(member) leads in term \(message.term), which a power cut would erase")
     case .readIndex: for entry in message.entries { process.tickets.asked[entry.data] = process.tickets.lastClosed }
-    case .voteResponse where !message.reject:
-      if now_ns < process.ignoresLeaseUntil_ns { unguardedTerms.insert(message.term) }
     default: break
     }
   }
@@ -73,8 +88,8 @@ extension SimulatedCluster {
       throw Violation("\(member) grants reads at entry \(applied), and \(needed) was acknowledged before they arrived")
     }
     process.tickets.closed.removeAll { $0.ticket <= ticket }
-    guard ticket > process.tickets.confirmed, !process.status.reads.isOpen.load(ordering: .relaxed) else { return }
-    throw Violation("\(member) grants reads without a response to a request that followed them")
+    guard ticket > process.tickets.confirmed, !process.status.isSoleVoter.load(ordering: .relaxed) else { return }
+    throw Violation("\(member) grants reads without the responses to a request that followed them")
   }
 
   /// Call after each step of a process. It includes paused members, whose reactors may be the first to resume.
@@ -82,18 +97,18 @@ extension SimulatedCluster {
     guard disaster == nil else { return }
     for member in members {
       guard let process = member.process, process.state == .voter else { continue }
-      let (gate, applied) = (process.status.reads, process.status.applied.load(ordering: .relaxed))
-      let isOpen = gate.isOpen.load(ordering: .relaxed)
+      let (status, boot_ns) = (process.status, member.clock.readBootTime(at: now_ns))
+      let waits = status.readPath(boot_ns: boot_ns) == .round
       // A member that waits for its commit index still confirms the reads of others by its lease.
-      guard isOpen || gate.holdsLease(applied: .max, boot_ns: instant(member).boot_ns) else { continue }
-      let (term, latest) = (process.status.term.load(ordering: .relaxed), invariants.latestLeader)
+      guard !waits || status.reads.holdsLease(boot_ns: boot_ns) else { continue }
+      if status.reads.holdsLease(boot_ns: boot_ns) { try checkVoters(ofLeaseHolder: member) }
+      let (term, latest) = (status.term.load(ordering: .relaxed), invariants.latestLeader)
       if latest.term > term, latest.id != member.id {
-        if !isOpen, unguardedTerms.contains(latest.term) { throw KnownLeaseFault() }
         throw Violation(
           "\(member) serves reads without a round in term \(term), and another has led term \(latest.term)")
       }
-      guard applied < acknowledgedIndex, isOpen || gate.holdsLease(applied: applied, boot_ns: instant(member).boot_ns)
-      else { continue }
+      let applied = status.applied.load(ordering: .relaxed)
+      guard applied < acknowledgedIndex, !waits else { continue }
       throw Violation(
         "\(member) serves reads without a round at entry \(applied), and \(acknowledgedIndex) was acknowledged")
     }

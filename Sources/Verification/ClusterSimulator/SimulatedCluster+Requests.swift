@@ -41,12 +41,10 @@ extension SimulatedCluster {
   }
 
   private func mustWait(_ request: SimulatedRequest, _ member: SimulatedMember, _ process: SimulatedProcess) -> Bool {
-    let status = process.status
-    guard request.isLinearizableRead, !status.reads.isOpen.load(ordering: .acquiring) else { return false }
-    guard status.reads.holdsLease(applied: status.applied.load(ordering: .acquiring), boot_ns: instant(member).boot_ns)
-    else { return true }
-    faults[.leasedRead] += 1
-    return false
+    guard request.isLinearizableRead else { return false }
+    let path = process.status.readPath(boot_ns: process.signals.boot_ns)
+    if path == .lease { faults[.leasedRead] += 1 }
+    return path == .round
   }
 
   private func execute(_ request: SimulatedRequest, _ member: SimulatedMember, _ process: SimulatedProcess) throws {

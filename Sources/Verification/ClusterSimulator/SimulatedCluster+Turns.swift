@@ -69,8 +69,7 @@ extension SimulatedCluster {
       }
       process.effectsLeft -= 1
       hash.add(UInt64(coverage.add(effect)))
-      if case .peer(.send(_, .raft(let message))) = effect { try check(sent: message, member, process) }
-      if case .grantReads(let ticket) = effect { try check(granted: ticket, member, process) }
+      try check(effect, member, process)
       if case .publish(let view) = effect, view.state != process.state {
         coverage.add(from: process.state, to: view.state)
         note("\(member) is \(view.state)")
@@ -86,10 +85,23 @@ extension SimulatedCluster {
     _modify { if let lineage = member.lineage { yield &lineage.invariants } else { yield &invariants } }
   }
 
+  /// Call before the effect is performed.
+  private func check(_ effect: MemberEffect, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    switch effect {
+    case .peer(.send(_, .raft(let message))): try check(sent: message, member, process)
+    case .peer(.send(_, .readQuery(let round))): process.tickets.asked(round: round)
+    case .peer(.send(_, .leaseReply(let reply))): try promised(reply, by: member)
+    case .grantReads(let ticket): try check(granted: ticket, member, process)
+    case .publish(let view): try checkLease(until_ns: view.leaseEnd_ns, of: member, process)
+    default: break
+    }
+  }
+
   private func check(sent message: Message, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
     try self[invariantsOf: member].check(sent: message)
     try checkAbstention(of: member, sending: message)
     try checkCauses(sent: message, member, process)
+    try checkPromises(sent: message, member, process)
     guard message.type == .propose else { return }
     for case .request(let number) in message.entries.map(AppliedRun.Subject.init)
     where process.signals.now_ns >= requests[number].deadline_ns {

@@ -3,8 +3,8 @@
 //
 // This is the second driver of `MemberCore`, and has no member policy. `+Processes`, `+Apply`, `+Snapshots`, `+Network`
 // and `+Requests` stand in for the server's threads. `+Clients`, `+Watches`, `+Leases`, `+Locks`, `+Auth` and `+Members`
-// are the workloads and their checks, and `+Reads` checks the causes of stale reads. `+Faults`, `+Aims` and `+Damage`
-// inject faults, and `+Healing` checks the end of a run. In some runs, `+Disasters` follows.
+// are the workloads and their checks, and `+Reads` and `+ReadLeases` check the causes of stale reads. `+Faults`,
+// `+Aims` and `+Damage` inject faults, and `+Healing` checks the end of a run. In some runs, `+Disasters` follows.
 
 import NeedletailMember
 import NeedletailRaft
@@ -54,8 +54,7 @@ package final class SimulatedCluster {
   var headers = HeaderOracle()
   /// The last entry that a member has applied which may acknowledge it.
   var acknowledgedIndex: UInt64 = 0
-  /// The terms whose election may have ignored a read lease. See `KnownLeaseFault`.
-  var unguardedTerms: Set<UInt64> = []
+  var votes = VoteLedger()
   /// The faults that wait for their moment.
   var aims: [Aim] = []
   /// False while a test's script drives the cluster, which no random request may disturb.

@@ -31,6 +31,7 @@ final class SimulatedProcess {
   final class Signals: ReplySink, @unchecked Sendable {
     /// The machine's clock.
     var now_ns: UInt64 = 0
+    var boot_ns: UInt64 = 0
     var isWoken = true
     var responses: [(address: ReplyAddress, status: UInt32, body: [UInt8])] = []
     /// Unread watch responses, by the watcher's number.
@@ -79,8 +80,6 @@ final class SimulatedProcess {
   /// The term that recovery has found on the disk.
   let startTerm: UInt64
   var tickets = TicketLedger()
-  /// See `KnownLeaseFault`.
-  var ignoresLeaseUntil_ns: Int64 = 0
 
   // The other threads.
   var unapplied: [ProposalList]
@@ -121,7 +120,8 @@ final class SimulatedProcess {
     (self.tree, versions, startTerm) = (tree, options.versions, recovered.opened.entries.hardState.term)
     let status = try NodeStatus(recovered, options)
     inbox = MemberInbox(
-      recovered, status, options, clock: { [signals] in signals.now_ns }, wake: { [signals] in signals.isWoken = true })
+      recovered, status, options, clock: { [signals] in signals.now_ns }, bootClock: { [signals] in signals.boot_ns },
+      wake: { [signals] in signals.isWoken = true })
     var quotaOptions = QuotaOptions()
     quotaOptions.configuredBytes = quotaBytes
     quota = Quota(quotaOptions, used: recovered.applier.bytesInUse)

@@ -32,8 +32,6 @@ package struct SimulationReport: Sendable {
       let text = try cluster.run()
       let verdict = try HistoryChecker.check(Array(text.utf8), Limits(seconds: 20))
       if verdict != .linearizable { failure = "the clients' history is \(verdict.word)" }
-    } catch is KnownLeaseFault {
-      cluster.faults[.knownLeaseFault] += 1
     } catch let error as HistoryError {
       failure = "the clients' history: \(error)"
     } catch {

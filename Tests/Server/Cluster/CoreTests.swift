@@ -28,7 +28,7 @@ import Testing
     #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .envelopes)
     hello.origin = 6
     #expect(handshake.objection(to: hello, MemberTable())?.code == .otherOrigin)
-    hello.versions = 4...9
+    hello.versions = 5...9
     #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 

@@ -33,10 +33,11 @@ import Testing
   }
 
   @Test func aLeaderLeaseReducesReadIndexRoundsAndExpiresWhenTheQuorumIsLost() throws {
-    let cluster = try RunningCluster { $0.consensus.readsByLease = true }
+    let cluster = try RunningCluster { $0.consensus.readLeases = .leader }
     let (leader, followers) = (cluster.leader(), cluster.followers())
     let (reader, writer) = (try cluster.client(leader), try cluster.client(followers[0]))
     let node = cluster.servers[leader].node
+    #expect(eventually { node.server.readPath == .lease })
     for value in UInt8(0)..<100 {
       _ = try writer.put(PutRequest(key: [1], value: [value]))
       for _ in 0..<10 { #expect(try reader.range(get).kvs.first?.value == [value]) }
@@ -44,6 +45,6 @@ import Testing
     let rounds = node.status.reads.rounds.load(ordering: .relaxed)
     #expect(rounds < 500)
     for follower in followers { cluster.servers[follower].stop(within_ms: 200) }
-    #expect(eventually { !node.server.holdsLease })
+    #expect(eventually { node.server.readPath == .round })
   }
 }

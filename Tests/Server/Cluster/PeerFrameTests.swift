@@ -73,6 +73,26 @@ import Testing
     #expect(throws: PeerError.self) { try PeerMessage(.hello, (oldBytes + [2, 1] + newBytes.suffix(8))[...]) }
   }
 
+  @Test func theFramesOfReadsAreUnchangedByEncodingAndRejectTruncation() throws {
+    let head = LeaseOffer.Head(term: 1, serial: 2, sent_ns: 3, floor: 4)
+    var renewal = PeerRequest(number: 7, .leaseKeepAlive, [])
+    (renewal.envelope, renewal.term) = (.init(caller: .server, remaining_ns: 5), 6)
+    let frames: [PeerMessage] = [
+      .readQuery(round: 7), .readResponse(ReadResponse(round: 7, term: 8)), .request(renewal),
+      .readResponse(ReadResponse(round: 7, term: 8, index: .init(committed: 9, voters: .init([1, 2]), isFinal: true))),
+      .leaseOffer(LeaseOffer(head: head)),
+      .leaseOffer(LeaseOffer(head: head, grant: .init(incarnation: 5, stamp_ns: 6, duration_ns: 7))),
+      .leaseReply(LeaseReply(offer: head, promise_ns: 5, incarnation: 6, stamp_ns: 7, wantsGrant: true)),
+    ]
+    for frame in frames {
+      let whole = bytes(frame)
+      #expect(try PeerMessage(frame.kind, whole[...]) == frame)
+      for count in 0..<whole.count { #expect(throws: PeerError.self) { try PeerMessage(frame.kind, whole[..<count]) } }
+    }
+    let noVoters = ReadResponse(round: 7, term: 8, index: .init(committed: 9, voters: .init(), isFinal: false))
+    #expect(throws: PeerError.self) { try PeerMessage(.readResponse, bytes(.readResponse(noVoters))[...]) }
+  }
+
   @Test func aForwardedRequestCarriesTheIdentityOfItsCaller() throws {
     var request = PeerRequest(number: 7, .memberRemove, [8, 1])
     #expect(bytes(.request(request)).count == 18, "the form of release 0.2.0")

@@ -10,7 +10,7 @@ import Testing
     reads.want(ticket: ticket, now_ns: now_ns)
     var effects = Effects()
     let round = reads.begin(leader: 1, term: 1, now_ns: now_ns, &effects)
-    return try #require(round).context
+    return reads.context(of: try #require(round).round)
   }
 
   private func granted(_ reads: inout ReadIndex, applied: UInt64) -> UInt64? {
@@ -39,6 +39,29 @@ import Testing
     #expect(granted(&reads, applied: 100) == 1, "a retry does not invalidate the earlier attempt")
     reads.confirm(ReadState(index: 6, context: new))
     #expect(granted(&reads, applied: 100) == 3)
+  }
+
+  /// A read arrives every 20 µs, and each round takes exactly the round trip.
+  @Test(arguments: [1_000_000, 20_000_000, 300_000_000] as [UInt64])
+  func underLoadAReadWaitsLittleForItsRoundAndFewRoundsAreInFlight(trip_ns: UInt64) {
+    var (reads, effects) = (ReadIndex(incarnation: 1, ConsensusOptions()), Effects())
+    var begun: ArraySlice<(round: UInt64, at_ns: UInt64)> = []
+    var (longestPause_ns, mostInFlight) = (UInt64(0), 0)
+    for now_ns in stride(from: 0, to: 4 * trip_ns, by: 20_000) {
+      while let first = begun.first, first.at_ns + trip_ns <= now_ns {
+        reads.confirm(round: begun.removeFirst().round, index: 0)
+      }
+      _ = reads.grant(applied: 0)
+      reads.want(ticket: now_ns, now_ns: now_ns)
+      guard let (round, _) = reads.begin(leader: 1, term: 1, now_ns: now_ns, &effects) else {
+        #expect(reads.nextDeadline_ns.map { $0 > now_ns } == true, "a timer begins the round if no read follows")
+        continue
+      }
+      longestPause_ns = max(longestPause_ns, now_ns - (begun.last?.at_ns ?? now_ns))
+      begun.append((round, now_ns))
+      if now_ns > 3 * trip_ns { mostInFlight = max(mostInFlight, begun.count) }
+    }
+    #expect(longestPause_ns <= max(100_000, trip_ns / 30) && mostInFlight <= 40)
   }
 
   @Test func readsShareAReadIndexRequestUntilItIsIssuedAndLaterReadsWaitForTheNext() {

@@ -275,10 +275,7 @@ extension FlagTable {
         "experimental-log-retention-mib", integer: \.node.consensus.retainedBytes, in: 0...1 << 16, unit: 1 << 20,
         "MiB of WAL that the leader retains for lagging followers. "
           + "A follower that needs older entries receives a snapshot."),
-      Flag(
-        "experimental-lease-reads", boolean: \.node.consensus.readsByLease,
-        "Serve linearizable reads under a leader lease, without contacting a quorum. Set it on all members. "
-          + "It relies on bounded clock drift."),
+      .readLeases, .leaseReads,
       Flag(
         "experimental-scrub-rate", integer: \.node.scrub.rate_mib, in: 0...1 << 20,
         "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
@@ -353,6 +350,12 @@ extension Flag {
     "Comma-separated etcd feature gates, each NAME=true or NAME=false. "
       + "InitialCorruptCheck sets --initial-corrupt-check. CompactHashCheck sets --compact-hash-check-enabled.",
     traits: .safetyCritical)
+  static let readLeases = Flag(
+    "read-leases", choice: \.node.consensus.readLeases,
+    "none or leader. Set leader on all members to let the leader serve linearizable reads without a round trip. "
+      + "The members' clock rates must then differ by less than 10%.")
+  static let leaseReads = Flag(
+    "experimental-lease-reads", .boolean, "false", "The same as --read-leases=leader, unless --read-leases is given.")
   static let maxClientBufferBytes = Flag(
     "max-client-buffer-bytes", integer: \.clientBufferBytes, in: 1 << 20...1 << 40,
     standard: "a sixteenth of the memory, 16 MiB to 512 MiB, and at least 6 times --max-request-bytes",

@@ -50,7 +50,8 @@ final class ReplicaProcess {
     reader = try database.makeReader()
     let opened = try OpenedReplica(store)
     let status = try NodeStatus(opened, ConsensusOptions())
-    inbox = MemberInbox(opened, status, ConsensusOptions(), clock: { clock.now_ns.load(ordering: .relaxed) }, wake: {})
+    let time: @Sendable () -> UInt64 = { clock.now_ns.load(ordering: .relaxed) }
+    inbox = MemberInbox(opened, status, ConsensusOptions(), clock: time, bootClock: time, wake: {})
     publisher = CommitPublisher(opened.applier, inbox, Quota(QuotaOptions(), used: 0)) { _ in }
     let core = ReplicaCore(
       options, clusterID: clusterID, opened.position, opened.history, record, seed: seed,

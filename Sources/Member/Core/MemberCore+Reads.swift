@@ -1,0 +1,104 @@
+// Routes the confirmation of reads between `ReadIndex`, `DirectReads`, `ReadLeases` and Raft.
+import NeedletailRaft
+
+extension MemberCore {
+  // MARK: Rounds
+
+  /// Begins the round that is due, on the path with the fewest round trips.
+  mutating func beginReadRound(_ effects: inout Effects) {
+    let standing = node.standing
+    if now_ns >= nextWideRound_ns() { widenReadRounds(&effects) }
+    guard let (round, reason) = reads.begin(leader: standing.leader, term: standing.term, now_ns: now_ns, &effects)
+    else { return }
+    effects.append(.record(.readRound(isRetry: reason != .wanted)))
+    switch reason {
+    case .wanted where standing.role == .follower:
+      let isAsked = directReads.ask(
+        round: round, leader: standing.leader, node.readStanding, now_ns: now_ns,
+        route: { [peers] in peers.readConnection(to: $0) }, &effects)
+      if isAsked { return }
+    case .wanted: break
+    // A dead connection is closed by the end of the pause.
+    case .timeout: directReads.pause(until_ns: now_ns + options.peerTimeout_ns)
+    case .newLeader: directReads.pause(until_ns: 0)
+    }
+    // If Raft drops the request, it is retried like a lost one.
+    try? node.readIndex(reads.context(of: round))
+  }
+
+  /// While rounds are confirmed within the interval, no voter has stalled, and a wide round only looks for nearer ones.
+  /// It is then sent less often, because it costs a saturated cluster throughput.
+  private mutating func nextWideRound_ns() -> UInt64 {
+    let interval_ns = options.wideRoundInterval_ns
+    return min(max(widened_ns, reads.confirmedSince_ns) + interval_ns, widened_ns + 10 * interval_ns)
+  }
+
+  private mutating func widenReadRounds(_ effects: inout Effects) {
+    widened_ns = now_ns
+    guard !mutant(.roundsStayNarrow) else { return }
+    node.widenReadRound()
+    directReads.widen(route: { [peers] in peers.readConnection(to: $0) }, &effects)
+  }
+
+  mutating func nextReadDeadline_ns() -> UInt64? {
+    let isNarrow = !lifecycle.isSoleVoter && (directReads.awaitsNarrowRound || node.awaitsNarrowRound)
+    return earlier(reads.nextDeadline_ns, isNarrow ? nextWideRound_ns() : nil)
+  }
+
+  // MARK: Direct reads
+
+  mutating func receive(readQuery round: UInt64, on connection: ConnectionID, _ effects: inout Effects) {
+    // Without its member table, a member cannot tell whether it is the only voter.
+    guard !node.isRescuing,
+      let response = DirectReads.response(
+        to: round, of: identity.memberID, node.standing, node.readStanding, holdsLease: leaseEnd_ns() != 0)
+    else { return }
+    effects.send(.readResponse(response), on: connection)
+  }
+
+  mutating func receive(_ response: ReadResponse, from member: NodeID) {
+    let node = node
+    guard
+      let (round, index) = directReads.take(
+        response, from: member, term: node.standing.term, ownVoters: node.readStanding.voters.incoming)
+    else { return }
+    reads.confirm(round: round, index: index)
+  }
+
+  /// Whether the request itself confirms this member's leadership, as a follower's ReadIndex request does. Its sender
+  /// was still in this term after the client's request had arrived.
+  mutating func isConfirmed(bySenderOf request: MemberRequest) -> Bool {
+    guard isLeading, let sender = request.sender, request.senderTerm == node.standing.term else { return false }
+    let id = identity.memberID
+    return node.readStanding.voters.hasQuorum { $0 == id || $0 == sender } || mutant(.renewerIsQuorum)
+  }
+
+  // MARK: The read lease
+
+  /// When this leader's lease ends, in boot time. 0 if it has none now.
+  mutating func leaseEnd_ns() -> UInt64 {
+    readLeases.isUsed ? readLeases.end_ns(node.standing, node.readStanding, now: now) : 0
+  }
+
+  /// Call before Raft gets a tick, a message or a turn.
+  @inline(__always) mutating func updateLease() { if readLeases.isUsed { passLeaseToRaft() } }
+
+  private mutating func passLeaseToRaft() {
+    let withholdsVotes = readLeases.withholdsVotes(in: node.standing.term, voters: node.readStanding.voters, now: now)
+    node.setLease(withholdsVotes: withholdsVotes, holdsLease: leaseEnd_ns() != 0)
+    node.withholding_ns = readLeases.lengthToRecord_ns(now: now)
+  }
+
+  mutating func sendLeaseOffers(_ effects: inout Effects) {
+    guard let offer = readLeases.takeOffer(node.standing, now: now) else { return }
+    for connection in peers.readConnections { effects.send(.leaseOffer(offer), on: connection) }
+  }
+
+  mutating func receive(_ offer: LeaseOffer, from peer: NodeID, on connection: ConnectionID, _ effects: inout Effects) {
+    // A leader that gets no other response counts as lost. Promises to it would keep this member from noticing that.
+    guard !node.isRescuing, peers.canRespond(to: peer, now_ns: now_ns),
+      let reply = readLeases.reply(to: offer, node.standing, recorded_ns: node.termFile.withholding_ns, now: now)
+    else { return }
+    effects.send(.leaseReply(reply), on: connection)
+  }
+}
