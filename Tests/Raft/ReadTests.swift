@@ -223,6 +223,39 @@ import Testing
     #expect(try !servesAtOnce(&raft, storage))
   }
 
+  @Test func aLeaderCommitsAndAnnouncesNothingBeyondItsCommitLimit() throws {
+    var (raft, storage) = try makeRaft()
+    try elect(&raft, storage)
+    let before = raft.committed
+    raft.limitCommits(to: before)
+    try raft.propose([1])
+    for append in try settle(&raft, storage).messages { try answer(&raft, append) }
+    #expect(try settle(&raft, storage).messages.allSatisfy { $0.commit <= before } && raft.committed == before)
+    raft.limitCommits(to: before + 1)
+    #expect(try settle(&raft, storage).messages.contains { $0.commit == before + 1 })
+  }
+
+  @Test func aTransferWaitsUntilThereIsNoCommitLimitAndWritesContinue() throws {
+    var (raft, storage) = try makeRaft()
+    try elect(&raft, storage)
+    raft.limitCommits(to: 100)
+    raft.transferLeader(to: 2)
+    try raft.propose([1])
+    for append in try settle(&raft, storage).messages { try answer(&raft, append) }
+    #expect(try settle(&raft, storage).messages.allSatisfy { $0.type != .timeoutNow })
+    #expect(raft.readStanding().isTransferring)
+    raft.limitCommits(to: nil)
+    #expect(try settle(&raft, storage).messages.contains { $0.type == .timeoutNow })
+  }
+
+  @Test func aMembershipChangeBecomesAnEmptyEntryWhileThereIsACommitLimit() throws {
+    var (raft, storage) = try makeRaft()
+    try elect(&raft, storage)
+    raft.limitCommits(to: 100)
+    try raft.propose(ConfigChange(changes: [SingleChange(.remove, 3)]))
+    #expect(!raft.isChangingMembers)
+  }
+
   @Test(arguments: [MessageType.vote, .preVote], [5, 6] as [UInt64])
   func aMemberThatWithholdsItsVoteIgnoresRequestsOfEveryTermExceptATransfers(type: MessageType, term: UInt64) throws {
     var (raft, storage) = try makeRaft(term: 5)

@@ -34,6 +34,10 @@ package enum Mutant: String, CaseIterable, Sendable {
   case leaseDuringChange
   case promiseIgnoredInOwnTerm
   case promiserCampaigns
+  case commitIgnoresHolders
+  case onlyResponsesWait
+  case transferWithoutRecall
+  case changeWithoutRecall
   case preVoteBumpsTerm
   case promiseIgnored
   case pausedPeerNeverResumed

@@ -68,6 +68,7 @@ extension Raft {
     if pendingConfigIndex > log.applied, !mutant(.secondConfigChange) {
       return "possible unapplied conf change at index \(pendingConfigIndex) (applied to \(log.applied))"
     }
+    if mustRecallLeases { return "other members hold read leases" }
     let isJoint = tracker.config.voters.isJoint
     if isJoint, !change.changes.isEmpty { return "must transition out of joint config first" }
     if !isJoint, change.changes.isEmpty { return "not in joint state; refusing empty conf change" }
@@ -133,6 +134,8 @@ extension Raft {
     if maybeCommit() {
       releaseReadsBeforeCommit()
       broadcastAppend()
+    } else if mutant(.onlyResponsesWait), announcedCommit() > log.committed {
+      broadcastAppend()
     } else if id != m.from, tracker.progress[m.from]?.canRaiseCommit(to: log.committed) == true {
       sendAppend(to: m.from)
     }
@@ -173,7 +176,15 @@ extension Raft {
       counted.insert(id)
       quorum = counted.committedIndex { $0 == id ? log.lastIndex : tracker.progress[$0]?.match }
     }
+    if let commitLimit, !mutant(.commitIgnoresHolders) { quorum = min(quorum, commitLimit) }
     return log.commitIfCurrent(quorum, term: term)
+  }
+
+  /// The commit index for appends. It must obey the limit too, because the followers' reads and watches reveal an entry.
+  @inline(__always) mutating func announcedCommit() -> UInt64 {
+    guard mutant(.onlyResponsesWait) else { return log.committed }
+    let quorum = tracker.committedIndex()
+    return log.termOrZero(at: quorum) == term ? max(quorum, log.committed) : log.committed
   }
 
   // MARK: Other responses and reports
@@ -209,9 +220,13 @@ extension Raft {
 
   // MARK: Leadership transfer
 
-  private mutating func startTransfer(to other: NodeID) {
+  mutating func startTransfer(to other: NodeID) {
     guard let progress = tracker.progress[other] else { return }
     if progress.isLearner { return debug("\(hex(id)) is learner. Ignored transferring leadership") }
+    if commitLimit != nil, !mutant(.transferWithoutRecall) {
+      nextTransferee = other == id ? Node.none : other
+      return
+    }
     if transferee != Node.none {
       if transferee == other {
         return info(

@@ -7,6 +7,14 @@ package struct ReadStanding {
   package let hasCommittedInTerm: Bool
   /// This member leads, and no other can be elected while a quorum of `voters` withholds its votes.
   package let permitsLease: Bool
+  /// A leadership transfer has been requested. It waits until there is no commit limit.
+  package internal(set) var isTransferring = false
+}
+
+/// The last entries that a leader knows to be durable.
+package struct StoredIndexes {
+  package let own: UInt64
+  package let quorum: UInt64
 }
 
 extension Raft {
@@ -22,7 +30,29 @@ extension Raft {
 
   /// Mutating for the same reason as `standing()`.
   package mutating func readStanding() -> ReadStanding {
-    ReadStanding(voters: tracker.config.voters, hasCommittedInTerm: hasCommittedInTerm, permitsLease: permitsLease)
+    ReadStanding(
+      voters: tracker.config.voters, hasCommittedInTerm: hasCommittedInTerm, permitsLease: permitsLease,
+      isTransferring: nextTransferee != Node.none || (transferee != Node.none && !mutant(.transferWithoutRecall)))
+  }
+
+  /// Whether a membership change must wait for `limitCommits(to: nil)`.
+  package var mustRecallLeases: Bool { commitLimit != nil && !mutant(.changeWithoutRecall) }
+
+  package mutating func storedIndexes() -> StoredIndexes {
+    StoredIndexes(own: tracker.progress.match(of: id) ?? 0, quorum: tracker.committedIndex())
+  }
+
+  /// Makes this leader commit nothing beyond `limit`, while other members hold read leases. A transfer would bypass the
+  /// promises that those leases rest on, so it waits until the limit is nil. Set no limit while `isTransferring`.
+  package mutating func limitCommits(to limit: UInt64?) {
+    guard role == .leader, limit != commitLimit else { return }
+    precondition(limit == nil || transferee == Node.none || mutant(.transferWithoutRecall), "a limit during a transfer")
+    commitLimit = limit
+    if maybeCommit() {
+      releaseReadsBeforeCommit()
+      broadcastAppend()
+    }
+    if limit == nil, nextTransferee != Node.none { startTransfer(to: exchange(&nextTransferee, with: Node.none)) }
   }
 
   /// The number of pending read contexts.

@@ -29,7 +29,7 @@ extension Raft {
     if entries.isEmpty, !evenIfEmpty { return false }
     send(
       Message(
-        .append, to: other, logTerm: previousTerm, index: previous, entries: entries, commit: log.committed,
+        .append, to: other, logTerm: previousTerm, index: previous, entries: entries, commit: announcedCommit(),
         context: reads.context))
     let commit = log.committed
     tracker.progress.update(other) {

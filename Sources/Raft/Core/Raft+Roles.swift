@@ -33,7 +33,7 @@ extension Raft {
     pendingConfigIndex = 0
     uncommittedSize = 0
     reads = ReadRounds()
-    (holdsLease, isLeaseVoid) = (false, false)
+    (holdsLease, isLeaseVoid, commitLimit, nextTransferee) = (false, false, nil, Node.none)
   }
 
   mutating func becomeFollower(term: UInt64, leader: NodeID) {

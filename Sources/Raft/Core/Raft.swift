@@ -25,6 +25,10 @@ package struct Raft {
   /// Set while a quorum withholds its votes for this leader. Reads then need no round. The application must bring it up
   /// to date after reads have arrived, and before Raft handles them.
   package var holdsLease = false
+  /// See `limitCommits`.
+  package internal(set) var commitLimit: UInt64?
+  /// The target of a transfer that begins when `commitLimit` is lifted.
+  var nextTransferee = Node.none
   /// See `RaftOptions.promised`. The application clears it once the durable log reaches that entry again.
   package var promised: EntryID?
   package internal(set) var tracker: Tracker
