@@ -137,9 +137,9 @@ soak-cluster: ## Kill and partition members SOAK_CLUSTER_CYCLES times
 	$(call script,recovery) --kills 100
 
 soak-linear: ## Check long histories of real members for linearizability
-	for more in "" --leases --hosts "--hosts --leases"; do \
+	for more in "" "--leases all" --hosts "--hosts --leases all"; do \
 	  $(call script,linear) --sim $(SIM) --seconds 300 --members 3 --disks $$more || exit 1; done
-	for more in "" --leases; do $(call script,linear) --sim $(SIM) --seconds 200 --members 5 $$more || exit 1; done
+	for mode in none leader all; do $(call script,linear) --sim $(SIM) --seconds 130 --members 5 --leases $$mode || exit 1; done
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) \
 	  $(call script,linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
 

@@ -37,6 +37,22 @@ enum Mutant: String, CaseIterable, Sendable {
   case learnersPromise
   case replyOfOtherTerm
   case clockStopsInPause
+  case grantOutlivesLease
+  case grantsToDeafHolder
+  case grantFromArrival
+  case noHolderMargin
+  case grantOfFormerLife
+  case olderOfferAccepted
+  case replyBeforePublish
+  case limitFromSentFloor
+  case recallEndsWhenSent
+  case releaseTrusted
+  case olderReplyEndsGrant
+  case floorBelowCommit
+  case perKeyFilter
+  case grantorVotes
+  case soleVoterGrants
+  case soleVoterIgnoresCommit
   case joinNotDurable
   case servesUnknownAuth
   case forwardsWithoutCaller

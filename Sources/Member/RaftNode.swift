@@ -120,6 +120,13 @@ package final class RaftNode {
     (raft.withholdsVotes, raft.holdsLease) = (withholdsVotes, holdsLease)
   }
 
+  func limitCommits(to limit: UInt64?) {
+    raft.limitCommits(to: limit)
+    look()
+  }
+
+  var storedIndexes: StoredIndexes { raft.storedIndexes() }
+
   func step(_ message: Message) throws(RaftError) {
     defer { look() }
     guard !isInstalling else { return try stepWhileInstalling(message) }
@@ -163,6 +170,8 @@ package final class RaftNode {
   var awaitsNarrowRound: Bool { raft.awaitsNarrowRound() }
 
   package var readStanding: ReadStanding { raft.readStanding() }
+
+  var mustRecallLeases: Bool { raft.mustRecallLeases }
 
   func transferLeader(to other: NodeID) { raft.transferLeader(to: other) }
 

@@ -22,9 +22,9 @@ extension SimulatedCluster {
   }
 
   /// Starts the members. Returns them once they have elected a leader, with the leader first.
-  func elect() throws -> [SimulatedMember] {
+  func elect(within_ms: Int64 = 2_000) throws -> [SimulatedMember] {
     for member in members { try start(member) }
-    try advance(milliseconds: 2_000)
+    try advance(milliseconds: within_ms)
     let first = try #require(leader())
     return [first] + members.filter { $0 !== first }
   }
@@ -73,6 +73,7 @@ extension SimulatedCluster {
   func addLearner(at endpoint: SimulatedMember) throws -> SimulatedMember {
     let learner = SimulatedMember(members.count + 1)
     members.append(learner)
+    learner.scriptedOptions = endpoint.scriptedOptions
     var request = MemberAddRequest()
     (request.peerURLs, request.isLearner) = ([learner.url], true)
     _ = try call(SimulatedRequest(.memberAdd, request), at: endpoint).get()

@@ -15,8 +15,8 @@ import threading
 import time
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, Cluster, Failure, Member, Server,
-    StatusError, fields, main, message, revision_of, wait_for)
+    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, WATCH, Cluster, Failure, Member,
+    Server, StatusError, fields, main, message, revision_of, wait_for)
 from harness.disks import small_disk
 from harness.faults import Faults
 from harness.hosts import make_hosts
@@ -278,6 +278,38 @@ class Worker(threading.Thread):
             past.revision = max(past.revision, revision_of(answer))
 
 
+class Watcher(Worker):
+    """An event reveals a write, perhaps before its response does. No read that begins afterwards may be older, at any server."""
+
+    def run(self):
+        try:
+            while (servers := self.gate.enter(self)) is not None:
+                try:
+                    with self.rng.choice(servers).client() as watching, self.rng.choice(servers).client() as reading:
+                        self.follow(watching, reading)
+                except (OSError, StatusError):
+                    time.sleep(0.01)
+        except Exception as error:  # The main thread reports it.
+            self.failure = error
+        self.gate.leave()
+
+    def follow(self, watching, reading):
+        watching.socket.settimeout(1)
+        watching.send(WATCH, message(f1=message(f1=b"/k/", f2=b"/k0")))
+        # A new watch starts with the member's newest events, which are the likeliest to be missed elsewhere.
+        for _ in range(20):
+            frame = watching.receive()
+            if frame is None or frame[3] or self.gate.is_closing:
+                return
+            events = [dict(fields(dict(fields(event))[2]))[3] for number, event in fields(frame[4]) if number == 11]
+            if not events:
+                continue
+            read = revision_of(reading.call(RANGE, message(f1=b"never written")))
+            if read < max(events):
+                raise Failure(f"a read has revision {read} after an event of revision {max(events)}")
+            self.done += 1
+
+
 class Gate:
     """Where clients wait while there is no server."""
 
@@ -343,7 +375,7 @@ class Several:
     ELECTION = 0.5
 
     def __init__(self, programs, folder, options, rng, disks, hosts):
-        flags = [*Faults.flags(self.ELECTION), f"--read-leases={'leader' if options.leases else 'none'}"]
+        flags = [*Faults.flags(self.ELECTION), f"--read-leases={options.leases}"]
         self.cluster = Cluster(
             programs.server, f"{folder}/cluster", options.members, relayed=not hosts, more=flags, disks=disks, hosts=hosts)
         self.faults = faults = Faults(self.cluster, rng, self.ELECTION)
@@ -398,14 +430,15 @@ def end_life(servers):
 
 def record(report, store, options, rng, path):
     recorder = Recorder(path)
-    gate = Gate(options.clients)
+    gate = Gate(options.clients + 1)
     gate.outside = 0
     workers = [Worker(number, recorder, rng.__class__(rng.getrandbits(64)), gate) for number in range(options.clients)]
-    for worker in workers:
+    watcher = Watcher("with the watch", recorder, rng.__class__(rng.getrandbits(64)), gate)
+    for worker in [*workers, watcher]:
         worker.start()
     gate.wait_until_empty()
     deadline = time.monotonic() + options.seconds
-    kills = disk_waits = 0
+    kills = disk_waits = leased_commits = 0
 
     def operations():
         return sum(worker.done for worker in workers)
@@ -424,6 +457,8 @@ def record(report, store, options, rng, path):
         wait_for(f"{wanted} operations", lambda wanted=wanted: operations() > wanted or any(worker.failure for worker in workers))
         if options.evict:
             disk_waits += sum(metric(server.url, "needletail_disk_waits_total") for server in servers)
+        if options.leases == "all":
+            leased_commits += sum(metric(server.url, "needletail_read_lease_commit_delay_seconds_count") for server in servers)
         end_life(servers)
         gate.close()
         gate.wait_until_empty()
@@ -437,7 +472,7 @@ def record(report, store, options, rng, path):
         recorder.note(":type :ok, " + range_answer(answer), options.clients)
     end_life(servers)
     recorder.close()
-    for worker in workers:
+    for worker in [*workers, watcher]:
         worker.join(10)
         if worker.failure:
             raise Failure(f"client {worker.number}: {worker.failure!r}")
@@ -445,6 +480,9 @@ def record(report, store, options, rng, path):
     report.check(
         done > OPERATIONS_PER_LIFE * kills and recorder.unknown > 0,
         f"{done} operations of {options.clients} clients over {kills} kills, {recorder.unknown} never answered")
+    report.check(watcher.done > 0, f"{watcher.done} reads had the revision of an earlier watch event")
+    if options.leases == "all":
+        report.check(leased_commits > 0, f"{leased_commits:.0f} commits while followers held read leases")
     if options.evict:
         report.check(disk_waits > 0, f"{disk_waits:.0f} reads waited for the disk")
 
@@ -563,7 +601,7 @@ def arguments(parser):
     parser.add_argument("--seconds", type=float, default=10, help="length of the recording (10)")
     parser.add_argument("--life", type=float, default=4, help="longest life of a server (4)")
     parser.add_argument("--members", type=int, default=1, help="of the cluster (1)")
-    parser.add_argument("--leases", action="store_true", help="its leader serves reads under a lease")
+    parser.add_argument("--leases", choices=["none", "leader", "all"], default="none", help="its members' --read-leases (none)")
     parser.add_argument("--disks", action="store_true", help="its disks fill up and stall, too; needs root")
     parser.add_argument("--hosts", action="store_true", help="its members have a network namespace each, and lose packets; needs root")
     parser.add_argument("--evict", action="store_true", help="the pages of its databases are evicted continuously")

@@ -35,8 +35,9 @@ def network() -> Iterator[None]:
         yield
 
 
-def start_cluster(launcher: Launcher) -> list[Node]:
-    nodes = [node.start() for node in launcher.cluster()]
+def start_cluster(launcher: Launcher, store: str = "members") -> list[Node]:
+    flags = ["--read-leases=all"] if store == "leases" else []
+    nodes = [node.start(*flags) for node in launcher.cluster()]
     return [node.ready() for node in nodes]
 
 
@@ -50,11 +51,11 @@ def start_api(launcher: Launcher, nodes: list[Node], *flags: str) -> APIServer:
     return launcher.cleanup.enter_context(APIServer(folder, [node.url for node in nodes], "--feature-gates=WatchList=true", *flags))
 
 
-@pytest.fixture(scope="module", params=["members", "replica"])
+@pytest.fixture(scope="module", params=["members", "leases", "replica"])
 def api(network: None, programs: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[APIServer]:
-    """One API server on three members or on a replica of etcd, for the tests that disturb neither server nor store."""
+    """One API server on three members, with or without read leases, or on a replica of etcd, for the tests that disturb neither server nor store."""
     with launching(programs, tmp_path_factory.mktemp("kubernetes")) as launcher:
-        yield start_api(launcher, [start_replica(launcher)] if request.param == "replica" else start_cluster(launcher))
+        yield start_api(launcher, [start_replica(launcher)] if request.param == "replica" else start_cluster(launcher, request.param))
 
 
 def version(item: Json) -> int:
@@ -144,8 +145,9 @@ def test_compaction(launcher: Launcher, store: str) -> None:
     assert len(api.call("GET", path)["items"]) == 2
 
 
-def test_watch_survives_the_leader(launcher: Launcher) -> None:
-    nodes = start_cluster(launcher)
+@pytest.mark.parametrize("store", ["members", "leases"])
+def test_watch_survives_the_leader(launcher: Launcher, store: str) -> None:
+    nodes = start_cluster(launcher, store)
     api = start_api(launcher, nodes)
     path = api.namespace("failover") + "/configmaps"
     with api.watch(path, f"resourceVersion={version(api.call('GET', path))}") as events:

@@ -36,7 +36,9 @@ extension Calls {
     if node.isStopping.load(ordering: .relaxed) { return "etcdserver: server stopped" }
     if let damage = node.scrub.healthProblem { return damage }
     // Without a leader, neither writes nor linearizable reads can be served.
-    if !excludingLeader, !isSoleVoter, node.leader.load(ordering: .relaxed) == 0 { return "RAFT NO LEADER" }
+    if !excludingLeader, !node.isSoleVoter.load(ordering: .relaxed), node.leader.load(ordering: .relaxed) == 0 {
+      return "RAFT NO LEADER"
+    }
     if !excludingLeader, state.isCatchingUp { return StatusError.catchingUp.message }
     let isFull = node.isLogFull.load(ordering: .relaxed) || node.isApplyStalled.load(ordering: .relaxed)
     return isFull && !excludingNoSpace ? "NOSPACE: no space left on the data directory's disk" : nil

@@ -75,10 +75,10 @@ extension Calls {
     return found
   }
 
-  /// False if the token is known to be invalid. Always true unless this member is the sole voter, because it may not
+  /// False if the token is known to be invalid. Always true unless this is the only member, because it may not
   /// have learned of the token yet.
   mutating func mayBeValid(_ token: [UInt8], _ connection: ConnectionPointer) -> Bool {
-    if token.isEmpty || !isSoleVoter { return true }
+    if token.isEmpty || !isOnlyMember { return true }
     _ = view()
     callers.refresh(server)
     return (try? pass(token, connection)) != nil

@@ -12,11 +12,22 @@ extension Calls {
   mutating func mustWait(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
   ) -> Bool {
-    switch state == .voter ? .serve : state.admission(of: RequestClass(rpc, body)) {
-    case .serve: server.needsLinearizableRead(rpc, body) || mustCatchUp(rpc, body, connection, stream: stream)
-    case .wait: true
-    case .reject: false
+    switch state == .voter ? .serve : chain.limits.admission(of: RequestClass(rpc, body)) {
+    case .serve:
+      guard server.needsLinearizableRead(rpc, body) else { return mustCatchUp(rpc, body, connection, stream: stream) }
+      if rpc != .health { hasClientRead = true }
+      return true
+    case .wait: return true
+    case .reject: return false
     }
+  }
+
+  /// Asks the consensus thread to confirm the ticket.
+  @inline(never)
+  mutating func want(_ ticket: UInt64) {
+    let gate = server.status.reads
+    if exchange(&hasClientRead, with: false) { gate.noteClientRead() }
+    if gate.want(ticket) { mustWake = true }
   }
 
   /// Whether authorization would reject the call now. The call then waits for ReadIndex, because its caller may have
@@ -82,7 +93,7 @@ extension Calls {
     readsWait = false
   }
 
-  mutating func endConfirmedReads() { readsWait = !isSoleVoter }
+  mutating func endConfirmedReads() { readsWait = !isOnlyMember }
 }
 
 extension UnsafeMutablePointer where Pointee == ReactorConnection {

@@ -32,13 +32,15 @@ struct Calls {
   private(set) var now_ns: UInt64 = 0
   var deadlines = CallDeadlines()
 
-  private(set) var isSoleVoter = true
+  private(set) var isOnlyMember = true
   /// Linearizable reads need ReadIndex: see `ReadPath`. False while reads that are already confirmed are served.
   var readsWait = false
   var waiting = WaitingCalls()
   /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
   var ticket: UInt64 = 0
   var pacing = ReadPacing()
+  /// A client's linearizable read is about to take a ticket.
+  var hasClientRead = false
   var disk: DiskWaits
   var ranges = LargeRanges()
   let references = OutputReferences()
@@ -84,9 +86,9 @@ struct Calls {
     now_ns = monotonicNanoseconds()
     // Decide once per batch. That suffices because every request of the batch was sent before now.
     switch server.readPath {
-    case .soleVoter: (isSoleVoter, readsWait) = (true, false)
-    case .lease: (isSoleVoter, readsWait) = (false, false)
-    case .round: (isSoleVoter, readsWait) = (false, true)
+    case .onlyMember: (isOnlyMember, readsWait) = (true, false)
+    case .lease: (isOnlyMember, readsWait) = (false, false)
+    case .round: (isOnlyMember, readsWait) = (false, true)
     }
     loadAuthState()
     chain.metrics.beginBatch(at: now_ns)
@@ -94,8 +96,9 @@ struct Calls {
 
   @inline(__always)
   mutating func loadAuthState() {
-    // A sole voter serves every RPC, because it has applied everything that was ever committed.
-    chain.limits.state = isSoleVoter ? .voter : server.state
+    // The only member serves every RPC, because it has applied everything that was ever committed.
+    chain.limits.state = isOnlyMember ? .voter : server.state
+    if _slowPath(chain.limits.state == .learner) { chain.limits.learnerReads = server.learnerReads }
     isAuthEnabled = server.status.users.isEnabled.load(ordering: .relaxed)
   }
 
@@ -108,9 +111,7 @@ struct Calls {
     unpin()
     ticket = 0
     if _slowPath(!disk.isEmpty) { disk.startReads() }
-    if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns), server.status.reads.want(due) {
-      mustWake = true
-    }
+    if _slowPath(!pacing.isIdle), let due = pacing.endBatch(now_ns: now_ns) { want(due) }
     if _slowPath(mustWake) {
       mustWake = false
       server.wakeConsensus()

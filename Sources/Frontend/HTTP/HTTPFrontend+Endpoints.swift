@@ -20,7 +20,7 @@ extension HTTPFrontend {
       return respond(connection, responseOptions, 405, "Method Not Allowed\n", fields: "Allow: GET\r\n")
     }
     let request = EndpointRequest(path: path, parameters: parameters, responseOptions: responseOptions)
-    guard request.readsTheNewest, !calls.isSoleVoter, !calls.server.isLeaderless else {
+    guard request.readsTheNewest, !calls.isOnlyMember, !calls.server.isLeaderless else {
       return respond(&calls, connection, request, calls.server.isLeaderless ? .noLeader : nil)
     }
     let state = HTTPConnection.made(for: connection)

@@ -5,8 +5,11 @@ import NeedletailTransport
 
 extension NativeFrontend {
   func mustWait(_ calls: inout Calls, _ connection: ConnectionPointer, _ frame: Frame) -> Bool {
-    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens {
-      return !get.isSerializable && calls.state == .voter
+    if frame.header.rawMethod == Method.range.rawValue, let get = PlainGet(frame.body), !calls.keepsTokens,
+      calls.state == .voter
+    {
+      if !get.isSerializable { calls.hasClientRead = true }
+      return !get.isSerializable
     }
     guard let rpc = RPC(method: frame.header.rawMethod) else { return false }
     // A stream's frames never wait individually, so that they stay in order.

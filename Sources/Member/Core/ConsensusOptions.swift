@@ -53,6 +53,8 @@ package enum ReadLeaseMode: String, CaseIterable, Sendable {
   case none
   /// This member asks for promises while it leads, and gives them while it follows.
   case leader
+  /// It also asks the leader for a lease of its own.
+  case all
 }
 
 package struct LeaseOptions: Sendable {

@@ -24,7 +24,7 @@ extension MemberCore {
       case .readQuery(let round): receive(readQuery: round, on: connection, &effects)
       case .readResponse(let response, let peer): receive(response, from: peer)
       case .leaseOffer(let offer, let peer): receive(offer, from: peer, on: connection, &effects)
-      case .leaseReply(let reply, let peer): readLeases.take(reply, from: peer, now: now)
+      case .leaseReply(let reply, let peer): receive(reply, from: peer)
       case .met(let peer):
         // Have Raft probe the peer again, because it may have installed the snapshot that it was offered.
         if node.raft.progress[peer]?.state == .snapshot { node.reportSnapshot(peer, isSent: true) }

@@ -1,8 +1,16 @@
-// Routes the confirmation of reads between `ReadIndex`, `DirectReads`, `ReadLeases` and Raft.
+// Routes the confirmation of reads between `ReadIndex`, `DirectReads` and Raft.
 import NeedletailRaft
 
 extension MemberCore {
   // MARK: Rounds
+
+  /// Grants all closed tickets if they need no round, and returns whether they do not.
+  @discardableResult
+  mutating func grantWithoutRound() -> Bool {
+    guard let floor = floorForTickets(), store.applied >= floor else { return false }
+    reads.grantAll()
+    return true
+  }
 
   /// Begins the round that is due, on the path with the fewest round trips.
   mutating func beginReadRound(_ effects: inout Effects) {
@@ -71,34 +79,5 @@ extension MemberCore {
     guard isLeading, let sender = request.sender, request.senderTerm == node.standing.term else { return false }
     let id = identity.memberID
     return node.readStanding.voters.hasQuorum { $0 == id || $0 == sender } || mutant(.renewerIsQuorum)
-  }
-
-  // MARK: The read lease
-
-  /// When this leader's lease ends, in boot time. 0 if it has none now.
-  mutating func leaseEnd_ns() -> UInt64 {
-    readLeases.isUsed ? readLeases.end_ns(node.standing, node.readStanding, now: now) : 0
-  }
-
-  /// Call before Raft gets a tick, a message or a turn.
-  @inline(__always) mutating func updateLease() { if readLeases.isUsed { passLeaseToRaft() } }
-
-  private mutating func passLeaseToRaft() {
-    let withholdsVotes = readLeases.withholdsVotes(in: node.standing.term, voters: node.readStanding.voters, now: now)
-    node.setLease(withholdsVotes: withholdsVotes, holdsLease: leaseEnd_ns() != 0)
-    node.withholding_ns = readLeases.lengthToRecord_ns(now: now)
-  }
-
-  mutating func sendLeaseOffers(_ effects: inout Effects) {
-    guard let offer = readLeases.takeOffer(node.standing, now: now) else { return }
-    for connection in peers.readConnections { effects.send(.leaseOffer(offer), on: connection) }
-  }
-
-  mutating func receive(_ offer: LeaseOffer, from peer: NodeID, on connection: ConnectionID, _ effects: inout Effects) {
-    // A leader that gets no other response counts as lost. Promises to it would keep this member from noticing that.
-    guard !node.isRescuing, peers.canRespond(to: peer, now_ns: now_ns),
-      let reply = readLeases.reply(to: offer, node.standing, recorded_ns: node.termFile.withholding_ns, now: now)
-    else { return }
-    effects.send(.leaseReply(reply), on: connection)
   }
 }

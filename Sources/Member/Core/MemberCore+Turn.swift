@@ -29,15 +29,20 @@ extension MemberCore {
       for record in output.logs { effects.append(.log(record)) }
       for read in output.reads { reads.confirm(read) }
     }
-    let grantedTicket = updateState(&effects)
+    updateState(&effects)
+    if heldLease.isEnabled { followLeader() }
+    let offers = readLeases.isUsed ? makeOffers() : nil
     // Publish before anything is sent. A message can announce a commit or start an election.
     publish(&effects)
     if let output {
       if !output.committed.isEmpty { try apply(output.committed, &effects) }
       if !output.messages.isEmpty { send(output.messages, &effects) }
     }
-    if readLeases.isUsed { sendLeaseOffers(&effects) }
-    if let grantedTicket { effects.append(.grantReads(ticket: grantedTicket)) }
+    if let offers { send(offers, &effects) }
+    if reads.granted.ticket > grantedTicket {
+      grantedTicket = reads.granted.ticket
+      effects.append(.grantReads(ticket: grantedTicket))
+    }
     maintainLeases(&effects)
     if quotaAlarm.isDue { raiseQuotaAlarm(&effects) }
     try maintain(&effects)
@@ -65,7 +70,7 @@ extension MemberCore {
     {
       if proposals.submit(to: node, now_ns: now_ns, &effects) { needsTurn = true }
     }
-    if !lifecycle.isSoleVoter { beginReadRound(&effects) }
+    if !grantWithoutRound() { beginReadRound(&effects) }
     if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
   }
 
@@ -99,9 +104,9 @@ extension MemberCore {
     proposals.timeOut(after: node.log.isFull ? node.log.durable.index : node.submittedIndex, &effects)
   }
 
-  /// Follows Raft's role and the applied index. Returns the ticket up to which reads may be served now, if that has advanced.
-  private mutating func updateState(_ effects: inout Effects) -> UInt64? {
-    let (leader, ticket) = (leadership.leader, reads.granted.ticket)
+  /// Follows Raft's role and the applied index.
+  private mutating func updateState(_ effects: inout Effects) {
+    let leader = leadership.leader
     if leadership.update(node, logs: lifecycle.hasOthers, now_ns: now_ns, &effects) {
       if leadership.ledTerm != nil { leases.restart(now_ns: now_ns) } else { leases.endLeadership() }
       needsTurn = true
@@ -113,18 +118,17 @@ extension MemberCore {
     // Grant no reads during an install. Until the new store is durable, reactors may have to reject them.
     let hasConfirmedRead = !node.isInstalling && reads.grant(applied: store.applied)
     lifecycle.update(node, isLeading: isLeading, hasConfirmedRead: hasConfirmedRead, &effects)
-    if lifecycle.isSoleVoter { reads.grantAll() }
-    return reads.granted.ticket > ticket ? reads.granted.ticket : nil
+    if !reads.isIdle { grantWithoutRound() }
   }
 
   mutating func view() -> MemberView {
-    let leaseEnd_ns = lifecycle.state == .voter ? leaseEnd_ns() : 0
+    let (lease, isUp) = (publishedLease(), lifecycle.state != .failed)
     return MemberView(
       state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
       isLeaderless: leadership.isLeaderless(now_ns: now_ns), isLearner: lifecycle.isLearner,
-      isSoleVoter: lifecycle.isSoleVoter && lifecycle.state != .failed, isLogFull: log.isFull,
-      logStall_ns: log.stall_ns(now_ns: now_ns),
-      leaseEnd_ns: leaseEnd_ns, leaseCommitted: leaseEnd_ns == 0 ? 0 : node.standing.committed)
+      learnerReads: learnerReads, isSoleVoter: lifecycle.isSoleVoter && isUp, isOnlyMember: isOnlyMember && isUp,
+      isLogFull: log.isFull, logStall_ns: log.stall_ns(now_ns: now_ns), leaseEnd_ns: isUp ? lease.end_ns : 0,
+      leaseFloor: lease.floor, leaseHolders: grants.isUnused ? 0 : grants.holderCount)
   }
 
   mutating func publish(_ effects: inout Effects) {

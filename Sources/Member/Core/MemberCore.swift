@@ -2,8 +2,8 @@
 // simulator are its two drivers. It has no thread, clock, socket, lock or logger; `.ci/core` checks that.
 //
 // Each part owns its state and knows no other part. The core routes between them: this file takes events, `+Requests` and
-// `+Peers` route what clients and peers send, `+Reads` confirms reads, `+Recovery` guards the member's history, and
-// `+Turn` ends a turn.
+// `+Peers` route what clients and peers send, `+Reads` and `+ReadLeases` confirm reads, `+Recovery` guards the member's
+// history, and `+Turn` ends a turn.
 import Glibc
 import NeedletailMVCC
 import NeedletailMessages
@@ -27,6 +27,8 @@ package struct MemberCore: ~Copyable {
   var reads: ReadIndex
   var directReads: DirectReads
   var readLeases: ReadLeases
+  var grants: ReadGrants
+  var heldLease: HeldLease
   var forwarding: Forwarding
   var membership: Membership
   var leases: Leases
@@ -48,6 +50,12 @@ package struct MemberCore: ~Copyable {
   var authorizations = 0
   /// When a round of reads last went to all voters.
   var widened_ns: UInt64 = 0
+  /// The last ticket of a `grantReads` effect.
+  var grantedTicket: UInt64 = 0
+  var unsentReply: (ConnectionID, LeaseReply)?
+  /// As a learner, this member serves linearizable reads. An only voter before release 0.7.0 does not wait for its commit
+  /// index, so it could return an older value after a learner has returned a newer one.
+  var learnerReads: Bool
   var published: MemberView?
   /// The last turn has left work that Raft has not seen.
   var needsTurn = true
@@ -71,6 +79,9 @@ package struct MemberCore: ~Copyable {
     directReads = DirectReads(identity.memberID)
     readLeases = ReadLeases(
       identity.memberID, incarnation: incarnation, options, recorded_ns: node.termFile.withholding_ns, now: now)
+    grants = ReadGrants(options)
+    heldLease = HeldLease(incarnation: incarnation, options, now: now)
+    learnerReads = heldLease.isEnabled
     forwarding = Forwarding(identity.memberID)
     membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
     leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)
@@ -104,13 +115,17 @@ package struct MemberCore: ~Copyable {
       }
       publish(&effects)
       membersChanged(&effects)
-    case .resign: leadership.beginResigning()
+    case .resign:
+      leadership.beginResigning()
+      heldLease.isStopping = true
     case .stop: beginStop(&effects)
     case .proposals(let list):
       // Drop abandoned calls first, because a client may reuse a stream's number.
       dropAbandoned(&effects)
       proposals.hold(list)
-    case .readsWanted(let ticket): reads.want(ticket: ticket, now_ns: now_ns)
+    case .readsWanted(let ticket, let isForClient):
+      reads.want(ticket: ticket, now_ns: now_ns)
+      if isForClient { heldLease.noteClientRead(now_ns: now_ns) }
     case .request(let request): admit(request, &effects)
     case .abandoned(let notice): abandoned.add(notice)
     case .authorized(let request, let error): authorized(request, error, &effects)
@@ -151,7 +166,7 @@ package struct MemberCore: ~Copyable {
     if needsTicks { due_ns = earlier(due_ns, leadership.nextTick_ns(now: now)) }
     due_ns = earlier(due_ns, earlier(nextReadDeadline_ns(), forwarding.nextDeadline_ns))
     due_ns = earlier(due_ns, earlier(membership.nextDeadline_ns, leases.nextDeadline_ns(isLeading: isLeading)))
-    due_ns = earlier(due_ns, history.nextDeadline_ns)
+    due_ns = earlier(due_ns, earlier(history.nextDeadline_ns, nextLeaseDeadline_ns()))
     return earlier(due_ns, earlier(snapshots.nextDeadline_ns, peers.nextDeadline_ns))
   }
 
@@ -163,7 +178,8 @@ package struct MemberCore: ~Copyable {
     let isWaiting =
       proposals.isHolding || standing.committed > handed || (standing.role == .leader && !isLeading)
       || lifecycle.awaitsApply || membership.hasRequests || leases.hasWaiting || quotaAlarm.isDue
-    return earlier(reads.awaitedIndex, isWaiting && handed > store.applied ? handed : nil)
+    let forReads = reads.isIdle ? nil : earlier(reads.awaitedIndex, floorForTickets())
+    return earlier(forReads, isWaiting && handed > store.applied ? handed : nil)
   }
 
   /// A leader without other members has nothing to do on a tick.
@@ -232,12 +248,14 @@ package struct MemberCore: ~Copyable {
     // timeout.
     lifecycle.beginStop(by_ns: now_ns + (lifecycle.hasOthers ? options.election_ns : options.requestTimeout_ns))
     if lifecycle.hasOthers { leadership.beginResigning() }
+    heldLease.isStopping = true
   }
 
-  /// Stops when nothing of this member's is in flight and another member leads, or at the deadline.
+  /// Stops when nothing of this member's is in flight, another member leads and has recalled this member's read lease, or
+  /// at the deadline.
   mutating func finishStop(_ effects: inout Effects) {
     guard let stopBy_ns = lifecycle.stopBy_ns else { return }
-    let isDone = (log.isFull || proposals.isEmpty) && !leadership.isResigning
+    let isDone = (log.isFull || proposals.isEmpty) && !leadership.isResigning && !heldLease.isAwaited(now: now)
     guard now_ns >= stopBy_ns || isDone, authorizations == 0 else { return }
     proposals.forgetWaiting(&effects)
     proposals.rejectHeld(.timedOut, &effects)
@@ -293,6 +311,7 @@ package struct MemberCore: ~Copyable {
     reads.checkInvariants()
     directReads.checkInvariants()
     readLeases.checkInvariants()
+    grants.checkInvariants()
     forwarding.checkInvariants()
     membership.checkInvariants()
     leases.checkInvariants()

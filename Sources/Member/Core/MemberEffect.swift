@@ -70,6 +70,10 @@ package enum Measurement {
   case readRound(isRetry: Bool)
   /// The leader changed during a round, or the round was abandoned.
   case readRoundFailed
+  /// A member's read lease has expired while a write waited for it.
+  case readLeaseExpired
+  /// The time for which holders of read leases have delayed a commit.
+  case commitDelay(ns: UInt64)
   case leaseRenewed
   case leaseExpired
   /// The leader has sent its peers no heartbeat for two intervals.
@@ -92,13 +96,18 @@ package struct MemberView: Equatable {
   var leader: NodeID
   var isLeaderless: Bool
   var isLearner: Bool
-  /// Reads need no confirmation.
+  /// See `MemberCore.learnerReads`.
+  var learnerReads = false
   var isSoleVoter: Bool
+  /// See `ReadPath.onlyMember`.
+  var isOnlyMember = false
   var isLogFull: Bool
   var logStall_ns: UInt64
   /// See `ReadGate.leaseCovers`. Both are 0 without a lease.
-  package internal(set) var leaseEnd_ns: UInt64
-  var leaseCommitted: UInt64
+  package internal(set) var leaseEnd_ns: UInt64 = 0
+  package internal(set) var leaseFloor: UInt64 = 0
+  /// The members with a read lease from this leader.
+  var leaseHolders = 0
 }
 
 package struct LogRecord: Sendable {

@@ -29,8 +29,8 @@ package enum MemberEvent: @unchecked Sendable {
   case stop
 
   case proposals(ProposalList)
-  /// Reads have joined this ticket of the `ReadGate`, which is now closed.
-  case readsWanted(ticket: UInt64)
+  /// Reads have joined this ticket of the `ReadGate`, which is now closed. Health checks are not `isForClient`.
+  case readsWanted(ticket: UInt64, isForClient: Bool)
   case request(MemberRequest)
   case abandoned(AbandonedCalls.Notice)
   /// The result of the effect `authorize`. Results come in the order of the effects.

@@ -1,4 +1,5 @@
 // A member's lifecycle states, and the requests that each serves.
+import NeedletailMVCC
 import NeedletailMessages
 
 @usableFromInline
@@ -36,12 +37,14 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
     }
   }
 
-  package func admission(of request: RequestClass) -> Admission {
+  /// See `MemberCore.learnerReads`.
+  package func admission(of request: RequestClass, learnerReads: Bool) -> Admission {
     switch self {
     case .bootstrapping: .reject(.catchingUp)
     case .joining, .rescuing, .recovering:
       request == .unauthenticated || request == .status ? .serve : .wait(.catchingUp)
-    case .learner: request == .local || request == .status ? .serve : .reject(.notForLearners)
+    case .learner:
+      request == .local || request == .status || (request == .read && learnerReads) ? .serve : .reject(.notForLearners)
     case .voter: .serve
     case .draining, .removed, .failed: .reject(.stopped)
     case .denied: request == .unauthenticated ? .serve : .reject(.permissionDenied)
@@ -57,6 +60,8 @@ package enum RequestClass: CaseIterable, Sendable {
   case status
   /// Snapshot and serializable reads, which a member can serve from its own data, however old.
   case local
+  /// Linearizable ranges, and read-only transactions.
+  case read
   case other
 
   package init(_ rpc: RPC, _ body: UnsafeRawBufferPointer) {
@@ -64,7 +69,8 @@ package enum RequestClass: CaseIterable, Sendable {
     case .status: self = .status
     case .snapshot: self = .local
     // A malformed request gets the error of its handler.
-    case .range, .rangeStream: self = (try? RangeRequestView(body))?.serializable ?? true ? .local : .other
+    case .range, .rangeStream: self = (try? RangeRequestView(body))?.serializable ?? true ? .local : .read
+    case .txn: self = (try? Transaction(parsing: body, partsMax: 1 << 14))?.isReadOnly == true ? .read : .other
     default: self = rpc.access == .nobody ? .unauthenticated : .other
     }
   }

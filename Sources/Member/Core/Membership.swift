@@ -30,6 +30,7 @@ struct Membership {
   /// Each request has the commit index at its arrival. It is authorized only once that index is applied.
   private var queue: [(request: MemberRequest, committed: UInt64)] = []
   private var transfer: (request: MemberRequest, target: NodeID)?
+  private var isRecalling = false
   /// When `ownRecord` may be proposed again; nil once the table has it.
   private var publishDue_ns: UInt64? = 0
 
@@ -41,6 +42,8 @@ struct Membership {
 
   var isIdle: Bool { queue.isEmpty && transfer == nil }
   var hasRequests: Bool { !queue.isEmpty }
+  /// A valid change waits until no member holds a read lease, because it can remove a holder or replace the quorum.
+  var awaitsRecall: Bool { isRecalling && hasRequests }
   var nextDeadline_ns: UInt64? {
     isIdle ? nil : earlier(queue.lazy.map(\.request.deadline_ns).min(), transfer?.request.deadline_ns)
   }
@@ -71,6 +74,7 @@ struct Membership {
   /// Nil if the first request has to wait, or there is none.
   mutating func next(_ context: Context, _ effects: inout Effects) -> Step? {
     let standing = context.node.standing
+    isRecalling = false
     while let (request, committed) = queue.first {
       let isReady =
         context.isLeading && !standing.isChangingMembers && !awaitsLiveness(request, context)
@@ -82,7 +86,13 @@ struct Membership {
         guard standing.role == .leader || request.rpc == .moveLeader else { return .forward(request) }
         guard standing.role == .leader else { throw MemberRules.notLeader }
         if request.needsAuthorization(isAuthEnabled: context.isAuthEnabled) { return .authorize(request) }
-        guard request.rpc == .moveLeader else { return .propose(try change(for: request, context), request) }
+        guard request.rpc == .moveLeader else {
+          let change = try change(for: request, context)
+          if !context.node.mustRecallLeases { return .propose(change, request) }
+          queue.insert((request, committed), at: 0)
+          isRecalling = true
+          return nil
+        }
         try beginTransfer(request, context.node, &effects)
       } catch {
         effects.reject(request.reply, error)

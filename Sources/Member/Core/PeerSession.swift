@@ -24,7 +24,8 @@ struct PeerSession {
   /// connection.
   private var firstUnackedPing_ns: UInt64?
   /// When the last ping that got its pong was sent.
-  var ackedPing_ns: UInt64 = 0
+  private(set) var ackedPing_ns: UInt64 = 0
+  private(set) var roundTrip_ns: UInt64 = 0
 
   init(_ id: ConnectionID, line: PeerLine?, now_ns: UInt64) {
     (self.id, self.line, peer) = (id, line, line?.peer ?? Node.none)
@@ -34,6 +35,14 @@ struct PeerSession {
   mutating func heard(now_ns: UInt64) { (heard_ns, firstUnackedPing_ns) = (now_ns, nil) }
 
   mutating func signaled(now_ns: UInt64) { signaled_ns = now_ns }
+
+  /// Returns the round trip, unless the ping had no timestamp.
+  mutating func takePong(_ sent_ns: UInt64, now_ns: UInt64) -> UInt64? {
+    ackedPing_ns = sent_ns
+    guard sent_ns != 0 else { return nil }
+    roundTrip_ns = now_ns - min(now_ns, sent_ns)
+    return roundTrip_ns
+  }
 
   /// Called at least once a second.
   mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {

@@ -62,8 +62,12 @@ struct PeerTable {
     link(to: peer).flatMap { links[$0].version >= .directReads ? links[$0].connection(.control) : nil }
   }
 
-  /// All connections for which `readConnection` is not nil.
-  var readConnections: [ConnectionID] { links.compactMap { readConnection(to: $0.peer) } }
+  var ids: [NodeID] { links.map(\.peer) }
+
+  /// Of the last ping on the control connection. 0 if there has been none.
+  func roundTrip_ns(to peer: NodeID) -> UInt64 {
+    route(to: peer, .control).flatMap { session($0.connection) }.map { sessions[$0].roundTrip_ns } ?? 0
+  }
 
   func peer(on connection: ConnectionID) -> NodeID? { session(connection).map { sessions[$0].peer } }
 
@@ -161,7 +165,7 @@ struct PeerTable {
   }
 
   private mutating func linksChanged(_ now_ns: UInt64, _ effects: inout Effects) {
-    effects.append(.record(.peers(links.map(\.peer))))
+    effects.append(.record(.peers(ids)))
     nextDeadline_ns = now_ns
   }
 
@@ -279,8 +283,7 @@ struct PeerTable {
       if !isDialed { sessions[i].signaled(now_ns: now_ns) }
       effects.send(.pong(sent_ns), on: connection)
     case .pong(let sent_ns) where isOpen:
-      sessions[i].ackedPing_ns = sent_ns
-      if sent_ns != 0 { effects.append(.record(.roundTrip(peer, ns: now_ns - min(now_ns, sent_ns)))) }
+      if let ns = sessions[i].takePong(sent_ns, now_ns: now_ns) { effects.append(.record(.roundTrip(peer, ns: ns))) }
     case .hello(let hello) where !isOpen:
       return isDialed ? completeDial(i, hello, now_ns, &effects) : accept(i, hello, now_ns, &effects)
     case .hello(let hello) where isDialed && hello.knowsHistories && hello.from == peer:

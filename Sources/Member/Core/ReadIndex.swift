@@ -143,7 +143,7 @@ struct ReadIndex {
     return true
   }
 
-  /// Grants all tickets and rounds. For the only voter, which needs no confirmation.
+  /// Grants all tickets and rounds. For the only voter and the holder of a lease, which need no confirmation.
   mutating func grantAll() {
     guard !isIdle else { return }
     (isWanted, inFlight, retried, confirmed) = (false, [], [], [])

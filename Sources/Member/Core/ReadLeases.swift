@@ -57,10 +57,18 @@ struct ReadLeases {
     return now.leaseTime_ns < withholdsUntil_ns && !voters.isAlone(id)
   }
 
+  /// Whether a later process would keep a promise that this one gives now.
+  func isRecorded(_ recorded_ns: UInt64) -> Bool { length_ns > 0 && recorded_ns >= length_ns }
+
+  /// A leader is part of the quorum that its grants rest on, also after it has stepped down.
+  mutating func withholdVote(until_ns: UInt64) {
+    if !mutant(.grantorVotes) { withholdsUntil_ns = max(withholdsUntil_ns, until_ns) }
+  }
+
   /// Promises only in the offer's term, because this member may have voted in a later one. `recorded_ns` is durable.
   mutating func reply(to offer: LeaseOffer, _ standing: Standing, recorded_ns: UInt64, now: Instant) -> LeaseReply? {
     let isCurrent = offer.head.term == standing.term && standing.role == .follower
-    guard length_ns > 0, recorded_ns >= length_ns, isCurrent || mutant(.promiseInOtherTerm) else { return nil }
+    guard isRecorded(recorded_ns), isCurrent || mutant(.promiseInOtherTerm) else { return nil }
     withholdsUntil_ns = max(withholdsUntil_ns, now.leaseTime_ns + length_ns)
     promisedTerm = offer.head.term
     return LeaseReply(offer: offer.head, promise_ns: length_ns, incarnation: incarnation, stamp_ns: now.leaseTime_ns)
@@ -68,43 +76,53 @@ struct ReadLeases {
 
   // MARK: The leader's lease
 
-  /// The offer for all members, if one is due.
-  mutating func takeOffer(_ standing: Standing, now: Instant) -> LeaseOffer? {
+  /// Whether all members get an offer now.
+  mutating func takeDueOffer(_ standing: Standing) -> Bool {
     defer { isOfferDue = false }
-    guard length_ns > 0, standing.role == .leader, isOfferDue || offered.term != standing.term else { return nil }
-    let now_ns = now.leaseTime_ns
-    if offered.term != standing.term {
-      (offered.term, offered.serial, promises) = (standing.term, 0, [])
-    }
-    (offered.serial, offered.sent_ns) = (offered.serial + 1, now_ns)
-    return LeaseOffer(head: offered)
+    guard length_ns > 0, standing.role == .leader else { return false }
+    guard offered.term != standing.term else { return isOfferDue }
+    (offered.term, offered.serial, promises) = (standing.term, 0, [])
+    return true
   }
 
-  mutating func take(_ reply: LeaseReply, from member: NodeID, now: Instant) {
+  mutating func nextOffer(floor: UInt64, now: Instant) -> LeaseOffer.Head {
+    (offered.serial, offered.sent_ns, offered.floor) = (offered.serial + 1, now.leaseTime_ns, floor)
+    return offered
+  }
+
+  /// Returns whether it is the member's newest reply in this term.
+  @discardableResult
+  mutating func take(_ reply: LeaseReply, from member: NodeID, now: Instant) -> Bool {
     let head = reply.offer
     guard (head.term == offered.term && head.serial <= offered.serial) || mutant(.replyOfOtherTerm),
-      head.serial > 0, head.sent_ns <= offered.sent_ns
-    else { return }
+      head.serial > 0, head.sent_ns <= offered.sent_ns, head.floor <= offered.floor
+    else { return false }
     if !promises.contains(where: { $0.id == member }) { promises.append(Promise(id: member)) }
-    guard let i = promises.firstIndex(where: { $0.id == member }), head.serial > promises[i].serial else { return }
+    guard let i = promises.firstIndex(where: { $0.id == member }), head.serial > promises[i].serial else {
+      return false
+    }
     // This member's own length bounds the lease, so its flags alone tell how long a lease can last.
     let stated_ns = mutant(.promiseAssumed) ? length_ns : min(reply.promise_ns, length_ns)
     let start_ns = mutant(.promiseFromReply) ? now.leaseTime_ns : head.sent_ns
     let end_ns = start_ns + (mutant(.noLeaderMargin) ? stated_ns : stated_ns / 10 * 9)
     (promises[i].serial, promises[i].end_ns) = (head.serial, max(promises[i].end_ns, end_ns))
+    return true
   }
 
-  /// When the lease ends, in boot time. 0 without a lease. The leader itself counts as bound, because it withdraws the
+  /// The end of the member's promise as this leader counts it, in lease time.
+  func promiseEnd_ns(of member: NodeID) -> UInt64 { promises.first { $0.id == member }?.end_ns ?? 0 }
+
+  /// When the lease ends, in lease time. 0 without a lease. The leader itself counts as bound, because it withdraws the
   /// lease before it sends a vote.
   func end_ns(_ standing: Standing, _ reads: ReadStanding, now: Instant) -> UInt64 {
     guard reads.permitsLease, offered.term == standing.term, !reads.voters.isAlone(id) else { return 0 }
     var end_ns = reads.voters.committedIndex { voter in
-      voter == id ? .max : promises.first { $0.id == voter }?.end_ns
+      voter == id ? .max : promiseEnd_ns(of: voter)
     }
     if mutant(.learnersPromise) {
       end_ns = promises.map(\.end_ns).sorted(by: >).dropFirst(max(0, reads.voters.incoming.count / 2 - 1)).first ?? 0
     }
-    return end_ns > now.leaseTime_ns ? end_ns - now.leaseTime_ns + now.boot_ns : 0
+    return end_ns > now.leaseTime_ns ? end_ns : 0
   }
 
   func checkInvariants() {
@@ -115,7 +133,10 @@ struct ReadLeases {
 
 extension Instant {
   /// Monotonic time stands still while the machine is suspended, and the other members' promises do not.
-  fileprivate var leaseTime_ns: UInt64 { mutant(.clockStopsInPause) ? monotonic_ns : boot_ns }
+  var leaseTime_ns: UInt64 { mutant(.clockStopsInPause) ? monotonic_ns : boot_ns }
+
+  /// Converts the end of a lease. 0 if it has passed.
+  func bootTime(until end_ns: UInt64) -> UInt64 { end_ns > leaseTime_ns ? end_ns - leaseTime_ns + boot_ns : 0 }
 }
 
 extension JointQuorum {

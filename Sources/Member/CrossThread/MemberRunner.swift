@@ -66,7 +66,7 @@ package final class MemberRunner {
     for event in peerEvents { step(.peer(event), now) }
     for event in mail { step(event, now) }
     if !proposals.isEmpty { step(.proposals(proposals), now) }
-    if let ticket { step(.readsWanted(ticket: ticket), now) }
+    if let ticket { step(.readsWanted(ticket: ticket, isForClient: status.reads.takeClientRead()), now) }
     if let deadline_ns, deadline_ns <= now.monotonic_ns { step(.timer, now) }
     step(.flush, now)
     deadline_ns = core.nextDeadline_ns()

@@ -15,6 +15,9 @@ package final class NodeStatus: Sendable {
   package let isLearner = Atomic<Bool>(false)
   /// See `Lifecycle.isSoleVoter`.
   package let isSoleVoter = Atomic<Bool>(true)
+  private let isOnlyMember = Atomic<Bool>(true)
+  /// See `MemberCore.learnerReads`.
+  package let learnerReads = Atomic<Bool>(false)
   private let stateWord = Atomic<UInt8>(MemberState.bootstrapping.rawValue)
   package let requestTimeout_ns: UInt64
   package let users = UserBoard()
@@ -58,6 +61,9 @@ package final class NodeStatus: Sendable {
   package let healthChecks = HealthBoard()
   package let failedReadRounds = Atomic<UInt64>(0)
   /// Only a leader counts these.
+  package let readLeaseHolders = Atomic<Int>(0)
+  package let expiredReadLeases = Atomic<UInt64>(0)
+  package let commitDelays = LatencyHistogram(.roundTrip)
   package let renewedLeases = Atomic<UInt64>(0)
   package let expiredLeases = Atomic<UInt64>(0)
   package let lateHeartbeats = Atomic<UInt64>(0)
@@ -115,7 +121,7 @@ package final class NodeStatus: Sendable {
 
   /// The one rule for serving a linearizable read. Call it after the read has arrived, and before its snapshot is pinned.
   @inline(__always) package func readPath(boot_ns: @autoclosure () -> UInt64) -> ReadPath {
-    if isSoleVoter.load(ordering: .acquiring) { return .soleVoter }
+    if isOnlyMember.load(ordering: .acquiring) { return .onlyMember }
     return reads.leaseCovers(applied: applied.load(ordering: .acquiring), boot_ns: boot_ns) ? .lease : .round
   }
 
@@ -138,8 +144,11 @@ package final class NodeStatus: Sendable {
     isLearner.update(to: view.isLearner)
     isLogFull.update(to: view.isLogFull)
     logStall_ns.store(view.logStall_ns, ordering: .relaxed)
-    reads.publishLease(until_ns: view.leaseEnd_ns, committed: view.leaseCommitted)
+    reads.publishLease(until_ns: view.leaseEnd_ns, floor: view.leaseFloor)
+    readLeaseHolders.store(view.leaseHolders, ordering: .relaxed)
+    learnerReads.update(to: view.learnerReads)
     isSoleVoter.update(to: view.isSoleVoter)
+    isOnlyMember.update(to: view.isOnlyMember)
   }
 
   func record(_ measurement: Measurement) {
@@ -149,6 +158,8 @@ package final class NodeStatus: Sendable {
       reads.rounds.wrappingAdd(1, ordering: .relaxed)
       if isRetry { reads.repeatedRounds.wrappingAdd(1, ordering: .relaxed) }
     case .readRoundFailed: failedReadRounds.wrappingAdd(1, ordering: .relaxed)
+    case .readLeaseExpired: expiredReadLeases.wrappingAdd(1, ordering: .relaxed)
+    case .commitDelay(let ns): commitDelays.record(ns, times: 1)
     case .leaseRenewed: renewedLeases.wrappingAdd(1, ordering: .relaxed)
     case .leaseExpired: expiredLeases.wrappingAdd(1, ordering: .relaxed)
     case .heartbeatsLate: lateHeartbeats.wrappingAdd(UInt64(peers.all.count), ordering: .relaxed)
@@ -178,6 +189,7 @@ package final class NodeStatus: Sendable {
 
   deinit {
     logWrites.free()
+    commitDelays.free()
     commits.free()
     applies.free()
     appliedOperations.free()

@@ -11,10 +11,10 @@ import Synchronization
 
 /// Why a linearizable read that has arrived may be served from the store, or that it must wait.
 package enum ReadPath {
-  /// No other member can commit.
-  case soleVoter
-  /// No other member can be elected yet, and the store has all that this member has committed. The member then also
-  /// knows its leader and every valid token, so no other request has a reason to wait either.
+  /// There is no other member.
+  case onlyMember
+  /// No member has applied an entry that this one lacks. The member then also knows its leader and every valid token, so no
+  /// other request has a reason to wait either. The only voter of a cluster with learners has a lease without an end.
   case lease
   /// The read must wait for a ticket of the `ReadGate`.
   case round
@@ -28,9 +28,11 @@ package final class ReadGate: Sendable {
   private let granted = Atomic<UInt64>(0)
   /// One bit for each reactor with waiting calls. Reactors 63 and above share the last bit.
   private let waiting = Atomic<UInt64>(0)
-  /// The end of the read lease, by `bootNanoseconds`, and this leader's commit index.
+  /// The end of the read lease, by `bootNanoseconds`, and the entry that the store must have. For a leader that is its
+  /// commit index.
   private let leaseEnd_ns = Atomic<UInt64>(0)
-  private let committed = Atomic<UInt64>(0)
+  private let floor = Atomic<UInt64>(0)
+  private let hasClientRead = Atomic(false)
   /// The number of ReadIndex requests, and of the retries among them.
   package let rounds = Atomic<UInt64>(0)
   package let repeatedRounds = Atomic<UInt64>(0)
@@ -49,11 +51,11 @@ package final class ReadGate: Sendable {
 
   // MARK: Reactors
 
-  /// The store must have reached the commit index, because a follower may have acknowledged a write that is not yet
-  /// applied here. See `NodeStatus.readPath`.
+  /// The store must have reached the floor, because another member may have acknowledged a write that is not yet applied
+  /// here. See `NodeStatus.readPath`.
   @inline(__always) func leaseCovers(applied: @autoclosure () -> UInt64, boot_ns: () -> UInt64) -> Bool {
-    // In the other order, an old index could be paired with a new lease.
-    holdsLease(boot_ns: boot_ns()) && committed.load(ordering: .sequentiallyConsistent) <= applied()
+    // In the other order, an old floor could be paired with a new lease.
+    holdsLease(boot_ns: boot_ns()) && floor.load(ordering: .sequentiallyConsistent) <= applied()
   }
 
   @inline(__always) package func holdsLease(boot_ns: @autoclosure () -> UInt64) -> Bool {
@@ -65,6 +67,11 @@ package final class ReadGate: Sendable {
   package func join(_ reactor: Int) -> UInt64 {
     waiting.bitwiseOr(ReadGate.bit(reactor), ordering: .sequentiallyConsistent)
     return ticket.load(ordering: .sequentiallyConsistent)
+  }
+
+  /// Call before `want`, if a client's linearizable read has joined the ticket. See `HeldLease`.
+  package func noteClientRead() {
+    if !hasClientRead.load(ordering: .relaxed) { hasClientRead.store(true, ordering: .relaxed) }
   }
 
   /// Requests a ReadIndex round for the ticket. Returns true if the caller must wake the consensus thread.
@@ -105,16 +112,18 @@ package final class ReadGate: Sendable {
 
   // MARK: The consensus thread
 
-  func publishLease(until_ns: UInt64, committed index: UInt64) {
+  func publishLease(until_ns: UInt64, floor index: UInt64) {
     guard until_ns != 0 else {
       if leaseEnd_ns.load(ordering: .relaxed) != 0 { leaseEnd_ns.store(0, ordering: .sequentiallyConsistent) }
       return
     }
-    committed.store(index, ordering: .sequentiallyConsistent)
+    floor.store(index, ordering: .sequentiallyConsistent)
     leaseEnd_ns.store(until_ns, ordering: .sequentiallyConsistent)
   }
 
   package var isWanted: Bool { wanted.load(ordering: .sequentiallyConsistent) >= ticket.load(ordering: .relaxed) }
+
+  func takeClientRead() -> Bool { hasClientRead.exchange(false, ordering: .relaxed) }
 
   /// Closes the open ticket and returns it. The next ReadIndex request covers all reads that joined it.
   package func close() -> UInt64 {

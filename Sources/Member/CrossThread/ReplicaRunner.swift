@@ -159,7 +159,7 @@ package final class ReplicaRunner {
     status.publish(
       MemberView(
         state: view.state, term: view.term, leader: view.leader, isLeaderless: view.isLeaderless, isLearner: false,
-        isSoleVoter: false, isLogFull: false, logStall_ns: 0, leaseEnd_ns: 0, leaseCommitted: 0))
+        isSoleVoter: false, isLogFull: false, logStall_ns: 0))
     status.replica?.isConnected.store(view.isConnected, ordering: .relaxed)
     status.replica?.copies.store(view.copies, ordering: .relaxed)
     status.replica?.confirmed_ns.store(view.confirmed_ns, ordering: .relaxed)

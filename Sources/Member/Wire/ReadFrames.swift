@@ -63,18 +63,18 @@ package struct LeaseOffer: Equatable, Sendable {
     /// By the leader's clock.
     var sent_ns: UInt64
     /// The entry that the holder of a grant must have applied.
-    var floor: UInt64 = 0
+    package internal(set) var floor: UInt64 = 0
   }
 
   /// A read lease for the recipient, counted from the stamp of one of its replies.
-  struct Grant: Equatable, Sendable {
+  package struct Grant: Equatable, Sendable {
     var incarnation: UInt64
     var stamp_ns: UInt64
     var duration_ns: UInt64
   }
 
-  var head: Head
-  var grant: Grant?
+  package internal(set) var head: Head
+  package internal(set) var grant: Grant?
 
   func write(to out: inout [UInt8]) {
     head.write(to: &out)

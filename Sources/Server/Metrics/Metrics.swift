@@ -115,8 +115,18 @@ extension Metric {
       $0.node.reads.rounds.now
     },
     Metric("needletail_read_lease_held", .gauge, "1 while this member has a read lease.") {
-      $0.node.reads.holdsLease(boot_ns: bootNanoseconds()) ? 1 : 0
+      $0.node.reads.holdsLease(boot_ns: bootNanoseconds()) && !$0.node.isSoleVoter.load(ordering: .relaxed) ? 1 : 0
     },
+    Metric("needletail_read_lease_holders", .gauge, "Members with a read lease, for which this leader's writes wait.") {
+      UInt64($0.node.readLeaseHolders.load(ordering: .relaxed))
+    },
+    Metric("needletail_read_lease_expirations_total", .counter, "Read leases that expired while a write waited.") {
+      $0.node.expiredReadLeases.now
+    },
+    Metric(
+      "needletail_read_lease_commit_delay_seconds", .histogram,
+      "Time from a quorum's acknowledgement to the commit, while other members hold read leases.",
+      value: { .latencies(LatencySum($0.node.commitDelays)) }),
     version("etcd_server_version", "server_version", Version.compatible, "Compatible etcd version."),
     version("etcd_cluster_version", "cluster_version", Version.clusterLabel, "Cluster version."),
     version("needletail_version", "version", Version.program, "Needletail version."),

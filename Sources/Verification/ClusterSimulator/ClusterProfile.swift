@@ -66,7 +66,9 @@ struct ClusterProfile {
     if variesFlags {
       own.heartbeat_ms = options.heartbeat_ms * random.pick([3, 5, 10, 10]) / 10
       own.election_ms = options.election_ms * random.pick([7, 10, 10, 15]) / 10
-      if random.chance(perMille: 200) { own.readLeases = .none }
+      if own.readLeases != .none, random.chance(perMille: 400) {
+        own.readLeases = random.pick([.none, .none, .leader, .all])
+      }
     }
     if electsEarly { own.promiseOverride_ns = own.election_ns * (variesFlags ? random.pick([1, 2, 3]) : 2) }
     return own
@@ -92,7 +94,7 @@ struct ClusterProfile {
     options.election_ms = 10 * options.heartbeat_ms
     options.requestTimeout_ms = 500 + 2 * Int(options.election_ms)
     options.preVote = random.chance(perMille: 600)
-    options.readLeases = random.chance(perMille: 400) ? .leader : .none
+    options.readLeases = random.pick([.none, .none, .none, .leader, .all, .all])
     options.wideRoundInterval_ns = random.pick([500_000, 5_000_000])
     options.checksReconfiguration = random.chance(perMille: 500)
     (options.catchUpEntries, options.catchUpBytes) = (20, random.pick([4_000, 1 << 20]))

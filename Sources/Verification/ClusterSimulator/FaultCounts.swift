@@ -9,7 +9,8 @@ package struct FaultCounts: Sendable, Equatable {
     case treeReplaced, memberReplaced, snapshotInstalled, installCut, entryFromDisk
     case transfer, voterAdded, learnerAdded, promotion, removal, leaderRemoval, lastPeerRemoval, stranded
     case wipedFirstMember, wipedQuorum, lostDatabase, forcedCluster, restoredCluster, superseded, outvoted
-    case leasedRead, directRead, expiredRead, leaseExpiry, lateRenewal, authChange, watchEvents, watchProgress,
+    case leasedRead, grantedRead, learnerRead, expiredGrant, directRead, expiredRead, leaseExpiry, lateRenewal,
+      authChange, watchEvents, watchProgress,
       watchNotification,
       watchCompacted,
       quotaReached, quotaPassed
@@ -52,6 +53,9 @@ package struct FaultCounts: Sendable, Equatable {
       case .removal: "members removed"
       case .leaderRemoval: "leaders removed"
       case .leasedRead: "reads under a lease"
+      case .grantedRead: "of them at followers and learners"
+      case .learnerRead: "linearizable reads at learners"
+      case .expiredGrant: "read leases that a write has outwaited"
       case .directRead: "indexes for direct reads"
       case .leaseExpiry: "leases expired"
       case .watchEvents: "watch responses with events"

@@ -97,13 +97,13 @@ extension SimulatedCluster {
   /// Call when the first entry of a term is acknowledged. A deposed leader and its followers may not know it yet.
   func readEverywhere() { for member in members { read(at: member) } }
 
-  /// Sends a linearizable read that no history records. The checks of `+Reads` need none. A learner rejects such reads,
-  /// and gets a health check instead.
+  /// Sends a linearizable read that no history records. The checks of `+Reads` need none. A learner that rejects such
+  /// reads gets a health check instead.
   func read(at member: SimulatedMember) {
     guard hasWorkload else { return }
     later(0) { cluster in
       guard member.isAwake, cluster.phase != .quiet else { return }
-      guard member.process?.state != .learner else {
+      guard member.process?.admission(of: .read) != .reject(.notForLearners) else {
         return try cluster.guarded(member) { $0.inbox.afterReadIndex { _ in } }
       }
       try cluster.send(SimulatedRequest(RangeRequest(.key(SimulatedClient.keys[0]))), to: member)

@@ -113,9 +113,9 @@ extension SimulatedCluster {
       try invariants.check(holders: { [self] in mayHold($0, entry) }, of: entry)
     }
     if let index = run.changeIndex { try membersChanged(run.members, at: index, member) }
-    // The only voter serves reads from what it has applied itself, and its learners acknowledge nothing.
+    // The only voter's learners can apply an entry before it does, and they acknowledge no write.
     let mayBeEarly = run.members.config.voters.count == 1 && run.members.config.voters != [member.id]
-    if !mayBeEarly, let last = run.entries.last, last.index > acknowledgedIndex {
+    if let last = run.entries.last, last.index > acknowledgedIndex {
       acknowledgedIndex = last.index
       // A term begins with an empty entry.
       if run.entries.contains(where: \.data.isEmpty) { readEverywhere() }

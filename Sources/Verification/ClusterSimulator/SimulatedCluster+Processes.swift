@@ -159,6 +159,7 @@ extension SimulatedCluster {
     note("\(member) \(powerCut ? "loses power" : "ends")")
     closeSockets(of: member, silently: powerCut)
     member.stop(powerCut: powerCut, &random)
+    if powerCut { member.clock.bootOffset_ns = UInt64(random.between(Int64(0)...5_000_000_000)) }
     faults[powerCut ? .powerCut : .kill] += 1
     queue.add(.restart(member, life: member.life), after: random.between(for_ns))
   }

@@ -1,7 +1,7 @@
 // The promises that a leader's read lease rests on. The checks use only the frames that members send, and virtual time.
 //
-// P1: a member that has promised ignores vote requests of every term and does not campaign before the promise ends,
-//     also after a restart. A transfer and the only voter are exempt.
+// P1: a member that has promised, or has granted a lease, ignores vote requests of every term and does not campaign
+//     before that ends, also after a restart. A transfer and the only voter are exempt.
 // P2: a member promises nothing to the leader of an earlier term than one that it has voted in.
 // P3: a lease ends before the promises of a quorum do, even if the leader's clock runs at its slowest from then on.
 //     It also ends before another member becomes the only voter, which is exempt from its promises.
@@ -28,8 +28,21 @@ extension SimulatedCluster {
     if let voted = votes.lastTerms[member.id], voted > term {
       throw Violation("\(member) promises in term \(term), and has voted in term \(voted)")
     }
-    let kept = votes.promises[member.id]?.filter { $0.until_ns > ($0.term == term ? until_ns : now_ns) } ?? []
-    votes.promises[member.id] = kept + [(term, until_ns)]
+    record(promiseOf: member.id, in: term, until_ns: until_ns)
+  }
+
+  func record(promiseOf id: NodeID, in term: UInt64, until_ns: Int64) {
+    let kept = votes.promises[id]?.filter { $0.until_ns > ($0.term == term ? until_ns : now_ns) } ?? []
+    votes.promises[id] = kept + [(term, until_ns)]
+  }
+
+  func hasPromised(_ id: NodeID, in term: UInt64, until_ns: Int64) -> Bool {
+    votes.promises[id]?.contains { $0.term == term && until_ns <= $0.until_ns } == true
+  }
+
+  /// The virtual time at which the member's boot time reaches `end_ns`, if its clock runs at its slowest.
+  func latest_ns(_ end_ns: UInt64, at member: SimulatedMember) -> Int64 {
+    now_ns + (Int64(end_ns) - Int64(member.clock.readBootTime(at: now_ns))) * 1000 / slowestClockPerMille
   }
 
   /// The term of a promise that binds the member now, if one is before `term`.
@@ -72,13 +85,12 @@ extension SimulatedCluster {
     throw Violation("\(holder) has a read lease, and \(member(voters[0])) is the only voter")
   }
 
-  /// `end_ns` is by the member's clock, or 0.
+  /// `end_ns` is by the member's clock.
   func checkLease(until_ns end_ns: UInt64, of leader: SimulatedMember, _ process: SimulatedProcess) throws {
-    let boot_ns = leader.clock.readBootTime(at: now_ns)
-    guard disaster == nil, settings.clocks == .bounded, end_ns > boot_ns else { return }
-    let (term, until_ns) = (process.node.standing.term, now_ns + Int64(end_ns - boot_ns) * 1000 / slowestClockPerMille)
-    let bound = process.node.readStanding.voters.voteResult { voter in
-      voter == leader.id || votes.promises[voter]?.contains { $0.term == term && until_ns <= $0.until_ns } == true
+    guard disaster == nil, settings.clocks == .bounded else { return }
+    let (term, until_ns) = (process.node.standing.term, latest_ns(end_ns, at: leader))
+    let bound = process.node.readStanding.voters.voteResult {
+      $0 == leader.id || hasPromised($0, in: term, until_ns: until_ns)
     }
     guard bound != .won else { return }
     throw Violation("\(leader) has a read lease in term \(term) that can outlast the promises of its quorum")

@@ -2,10 +2,10 @@
 //
 // C1: a member sends appends and heartbeats only in a term that it has stored.
 // C2: while a member would serve a read without a round, no other member has led a later term, and its store has every
-//     acknowledged write.
+//     entry that any member has applied.
 // C3: a granted ticket covers every write that was acknowledged while reads could join it.
-// C4: a follower grants a ticket only after a response to a request that it has sent since the ticket was closed. For a
-//     direct read, it needs such responses without a later term from a quorum of the leader's voters.
+// C4: without a lease, a follower grants a ticket only after a response to a request that it has sent since the ticket
+//     was closed. For a direct read, it needs such responses without a later term from a quorum of the leader's voters.
 
 import NeedletailMember
 import NeedletailRaft
@@ -44,7 +44,7 @@ extension SimulatedCluster {
   /// Call before the core gets the event.
   func observe(_ event: MemberEvent, _ process: SimulatedProcess, _ standing: Standing) {
     switch event {
-    case .readsWanted(let ticket):
+    case .readsWanted(let ticket, _):
       process.tickets.closed.append((ticket, acknowledgedIndex))
       process.tickets.lastClosed = ticket
       if standing.role == .leader { process.tickets.confirmed = ticket }
@@ -88,6 +88,7 @@ extension SimulatedCluster {
       throw Violation("\(member) grants reads at entry \(applied), and \(needed) was acknowledged before they arrived")
     }
     process.tickets.closed.removeAll { $0.ticket <= ticket }
+    if process.heldFloor != nil { process.tickets.confirmed = max(process.tickets.confirmed, ticket) }
     guard ticket > process.tickets.confirmed, !process.status.isSoleVoter.load(ordering: .relaxed) else { return }
     throw Violation("\(member) grants reads without the responses to a request that followed them")
   }
@@ -96,12 +97,13 @@ extension SimulatedCluster {
   func checkOpenGates() throws {
     guard disaster == nil else { return }
     for member in members {
-      guard let process = member.process, process.state == .voter else { continue }
+      guard let process = member.process, process.state == .voter || process.state == .learner else { continue }
       let (status, boot_ns) = (process.status, member.clock.readBootTime(at: now_ns))
       let waits = status.readPath(boot_ns: boot_ns) == .round
       // A member that waits for its commit index still confirms the reads of others by its lease.
       guard !waits || status.reads.holdsLease(boot_ns: boot_ns) else { continue }
       if status.reads.holdsLease(boot_ns: boot_ns) { try checkVoters(ofLeaseHolder: member) }
+      try checkCommitLimit(for: member)
       let (term, latest) = (status.term.load(ordering: .relaxed), invariants.latestLeader)
       if latest.term > term, latest.id != member.id {
         throw Violation(
@@ -110,7 +112,7 @@ extension SimulatedCluster {
       let applied = status.applied.load(ordering: .relaxed)
       guard applied < acknowledgedIndex, !waits else { continue }
       throw Violation(
-        "\(member) serves reads without a round at entry \(applied), and \(acknowledgedIndex) was acknowledged")
+        "\(member) serves reads without a round at entry \(applied), and \(acknowledgedIndex) was applied")
     }
   }
 }

@@ -27,7 +27,7 @@ extension SimulatedCluster {
   ) throws {
     request.deadline_ns = process.signals.now_ns + options.requestTimeout_ns
     do {
-      switch process.status.state.admission(of: request.body.withUnsafeBytes { RequestClass(request.rpc, $0) }) {
+      switch process.admission(of: request.body.withUnsafeBytes { RequestClass(request.rpc, $0) }) {
       case .wait where !hasWaited: return try wait(request, member, process)
       case .wait(let error), .reject(let error): throw error
       case .serve: if !hasWaited, mustWait(request, member, process) { return try wait(request, member, process) }
@@ -44,6 +44,9 @@ extension SimulatedCluster {
     guard request.isLinearizableRead else { return false }
     let path = process.status.readPath(boot_ns: process.signals.boot_ns)
     if path == .lease { faults[.leasedRead] += 1 }
+    if path == .lease, process.heldFloor != nil { faults[.grantedRead] += 1 }
+    if process.state == .learner { faults[.learnerRead] += 1 }
+    if path == .round { process.status.reads.noteClientRead() }
     return path == .round
   }
 

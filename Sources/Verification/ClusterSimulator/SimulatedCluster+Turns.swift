@@ -90,9 +90,17 @@ extension SimulatedCluster {
     switch effect {
     case .peer(.send(_, .raft(let message))): try check(sent: message, member, process)
     case .peer(.send(_, .readQuery(let round))): process.tickets.asked(round: round)
-    case .peer(.send(_, .leaseReply(let reply))): try promised(reply, by: member)
+    case .peer(.send(_, .leaseOffer)) where process.readLeases == .none,
+      .peer(.send(_, .leaseReply)) where process.readLeases == .none:
+      throw Violation("\(member) sends a frame of a read lease without the flag")
+    case .peer(.send(_, .leaseReply(let reply))):
+      try checkFloor(before: reply, of: member)
+      try promised(reply, by: member)
+    case .peer(.send(let connection, .leaseOffer(let offer))):
+      try offered(offer, to: sockets[Int(connection.rawValue) ^ 1].member, by: member)
+    case .record(.readLeaseExpired): faults[.expiredGrant] += 1
     case .grantReads(let ticket): try check(granted: ticket, member, process)
-    case .publish(let view): try checkLease(until_ns: view.leaseEnd_ns, of: member, process)
+    case .publish(let view): try check(view, of: member, process)
     default: break
     }
   }
@@ -102,6 +110,7 @@ extension SimulatedCluster {
     try checkAbstention(of: member, sending: message)
     try checkCauses(sent: message, member, process)
     try checkPromises(sent: message, member, process)
+    try checkRecall(before: message, member, process)
     guard message.type == .propose else { return }
     for case .request(let number) in message.entries.map(AppliedRun.Subject.init)
     where process.signals.now_ns >= requests[number].deadline_ns {

@@ -61,6 +61,8 @@ final class SimulatedMember: CustomStringConvertible {
   var disk_ns: ClosedRange<Int64> = 100_000...1_000_000
   /// No WAL write completes before then.
   var diskStalledUntil_ns: Int64 = 0
+  /// The virtual time until which a leader waits for this member's read lease, at the least.
+  var awaitedUntil_ns: Int64 = 0
 
   init(_ number: Int) {
     self.number = number
@@ -154,6 +156,8 @@ struct SimulatedClock {
   private var start_ns: UInt64
   private var since_ns: Int64 = 0
   private(set) var ratePerMille: Int64 = 1000
+  /// A reboot changes it.
+  var bootOffset_ns: UInt64 = 5_000_000_000
   /// The time of earlier suspensions, and the virtual times of the last one.
   private var slept: (before_ns: Int64, last: Range<Int64>) = (0, 0..<0)
 
@@ -164,7 +168,7 @@ struct SimulatedClock {
 
   func readBootTime(at now_ns: Int64) -> UInt64 {
     let last_ns = min(now_ns, slept.last.upperBound) - slept.last.lowerBound
-    return read(at: now_ns) + 5_000_000_000 + UInt64(slept.before_ns + last_ns)
+    return read(at: now_ns) + bootOffset_ns + UInt64(slept.before_ns + last_ns)
   }
 
   /// The virtual time until the clock reads `local_ns`.

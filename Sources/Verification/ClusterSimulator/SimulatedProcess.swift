@@ -61,9 +61,14 @@ final class SimulatedProcess {
   let publisher: CommitPublisher
   let hub: WatchHub
   let versions: ClosedRange<UInt8>
+  let readLeases: ReadLeaseMode
   var authorizer: Authorizer
   var status: NodeStatus { inbox.status }
   var node: RaftNode { runner.core.node }
+
+  func admission(of request: RequestClass) -> Admission {
+    status.state.admission(of: request, learnerReads: status.learnerReads.load(ordering: .relaxed))
+  }
 
   // The consensus thread.
   var peerEvents: [PeerEvent] = []
@@ -72,6 +77,8 @@ final class SimulatedProcess {
   var deadline_ns: UInt64?
   /// The number of consecutive turns after which the core requested another at once.
   var spins = 0
+  /// The published floor of a read lease that the leader has granted.
+  var heldFloor: UInt64?
   var writes = (scheduled: 0, completed: 0)
   var promises = PendingPromises()
   var entriesRead = 0
@@ -117,6 +124,7 @@ final class SimulatedProcess {
     _ recovered: Recovered, _ tree: TreeStack, _ options: ConsensusOptions, quotaBytes: Int64, seeds: (UInt64, UInt64),
     now: Instant, log: @escaping (LogRecord) -> Void
   ) throws(RecoveryError) {
+    readLeases = options.readLeases
     (self.tree, versions, startTerm) = (tree, options.versions, recovered.opened.entries.hardState.term)
     let status = try NodeStatus(recovered, options)
     inbox = MemberInbox(

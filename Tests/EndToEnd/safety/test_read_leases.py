@@ -1,4 +1,4 @@
-"""Linearizable reads under a leader's read lease, and while a cluster moves between this release and 0.6.0."""
+"""Linearizable reads under read leases, and while a cluster moves between this release and 0.6.0."""
 
 import contextlib
 import itertools
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from harness.testbed import Node, Testbed, leader_first, wait_for
 
-from .procedures import transfer_leadership
+from .procedures import add_learner, transfer_leadership
 
 HELD = "needletail_read_lease_held"
 
@@ -101,3 +101,70 @@ def test_lease_needs_the_flag_on_a_quorum(testbed: Testbed) -> None:
         return first.metric(HELD) == 1
 
     wait_for("a read lease", leads_with_lease)
+
+
+# Leases at followers and learners
+
+
+def get_lease(node: Node, key: bytes = b"key", token: str = "") -> None:
+    wait_for(f"a read lease at {node}", lambda: node.call("kv/range", {"key": key}, token) and node.metric(HELD) == 1)
+
+
+def test_holder_denies_a_read_after_the_revocation_has_returned(testbed: Testbed) -> None:
+    leader, *followers = testbed.bootstrap(3, flags=["--read-leases=all"])
+    leader.add_user("reader")
+    leader.enable_auth()
+    root = leader.login("root")
+    for _ in range(10):
+        leader.retry("auth/role/grant", {"name": "reader", "perm": {"permType": "READ", "key": b"key"}}, root)
+        token = leader.login("reader")
+        for follower in followers:
+            get_lease(follower, token=token)
+        leader.retry("auth/role/revoke", {"role": "reader", "key": b"key"}, root, done="not granted")
+        assert not any(follower.call("kv/range", {"key": b"key"}, token) for follower in followers)
+
+
+def test_write_outwaits_a_holder_that_is_cut_off(testbed: Testbed) -> None:
+    nodes = testbed.bootstrap(3, flags=["--read-leases=all"])
+    leader, _, holder = leader_first(nodes)
+    leader.write(b"key", b"old")
+    get_lease(holder)
+    testbed.partition(holder)
+    leader.write(b"key", b"new")
+    assert holder.metric(HELD) == 0
+    assert not holder.call("kv/range", {"key": b"key"}, timeout=1)
+    testbed.heal()
+    assert holder.read(b"key") == b"new"
+    get_lease(holder)
+
+
+@pytest.mark.parametrize("mode", ["leader", "all"])
+def test_only_a_learner_with_all_serves_linearizable_reads(testbed: Testbed, mode: str) -> None:
+    (voter,) = testbed.bootstrap(1)
+    learner = add_learner(testbed, voter).start(f"--read-leases={mode}")
+    wait_for("the learner", lambda: learner.read_local(b"key"))
+    get = {"success": [{"request_range": {"key": b"key"}}]}
+    for value in (b"%d" % number for number in range(20)):
+        voter.write(b"key", value)
+        if mode == "all":
+            assert learner.read(b"key") == value
+            assert learner.retry("kv/txn", get).body["succeeded"]
+        else:
+            assert "not supported for learner" in learner.call("kv/range", {"key": b"key"}).error
+            assert "not supported for learner" in learner.call("kv/txn", get).error
+    assert "not supported for learner" in learner.put(b"key").error
+    assert "not supported for learner" in learner.call("kv/txn", {"success": [{"request_put": {"key": b"key"}}]}).error
+
+
+def test_learner_rejects_linearizable_reads_while_its_leader_runs_0_6_0(testbed: Testbed, release_0_6_0: Path) -> None:
+    (voter,) = testbed.bootstrap(1, release_0_6_0)
+    learner = add_learner(testbed, voter)
+    learner.program = testbed.program
+    learner.start("--read-leases=all")
+    voter.write(b"key", b"value")
+    wait_for("the learner", lambda: learner.read_local(b"key").value == b"value")
+    assert "not supported for learner" in learner.call("kv/range", {"key": b"key"}).error
+    assert voter.stop() == 0
+    voter.program = testbed.program
+    voter.start()
+    assert learner.read(b"key") == b"value"

@@ -8,8 +8,11 @@ import Testing
 
 @Suite struct CoreTests {
   @Test func aMemberCatchingUpServesOnlyStatusAndUnauthenticatedRequestsAndAVoterServesAll() {
-    let served = MemberState.allCases.map { state in RequestClass.allCases.filter { state.admission(of: $0) == .serve }
+    let served = MemberState.allCases.map { state in
+      RequestClass.allCases.filter { state.admission(of: $0, learnerReads: false) == .serve }
     }
+    let withReads = RequestClass.allCases.filter { MemberState.learner.admission(of: $0, learnerReads: true) == .serve }
+    #expect(withReads == [.status, .local, .read])
     let expected: [MemberState: [RequestClass]] = [
       .joining: [.unauthenticated, .status], .rescuing: [.unauthenticated, .status],
       .recovering: [.unauthenticated, .status], .learner: [.status, .local], .voter: RequestClass.allCases,

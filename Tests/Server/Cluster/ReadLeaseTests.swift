@@ -30,8 +30,9 @@ private func quorum(_ ids: [NodeID]) -> JointQuorum { JointQuorum(incoming: Memb
 
   private func offer(_ leader: inout ReadLeases, at ms: UInt64, term: UInt64 = 5) throws -> LeaseOffer {
     leader.isOfferDue = true
-    let offer = leader.takeOffer(standing(.leader, term: term), now: at(ms))
-    return try #require(offer)
+    let isDue = leader.takeDueOffer(standing(.leader, term: term))
+    try #require(isDue)
+    return LeaseOffer(head: leader.nextOffer(floor: 0, now: at(ms)))
   }
 
   private func reply(to offer: LeaseOffer, election_ms: UInt64 = 1_000) throws -> LeaseReply {
@@ -42,7 +43,7 @@ private func quorum(_ ids: [NodeID]) -> JointQuorum { JointQuorum(incoming: Memb
 
   private func end_ms(_ leader: ReadLeases, voters: [NodeID] = [1, 2, 3], term: UInt64 = 5, now: Instant) -> UInt64 {
     let reads = ReadStanding(voters: quorum(voters), hasCommittedInTerm: true, permitsLease: true)
-    return leader.end_ns(standing(.leader, term: term), reads, now: now) / 1_000_000
+    return now.bootTime(until: leader.end_ns(standing(.leader, term: term), reads, now: now)) / 1_000_000
   }
 
   private func withholds(_ member: ReadLeases, term: UInt64 = 5, voters: [NodeID] = [1, 2, 3], at ms: UInt64) -> Bool {
@@ -89,8 +90,8 @@ private func quorum(_ ids: [NodeID]) -> JointQuorum { JointQuorum(incoming: Memb
   @Test func withoutTheFlagAMemberNeitherOffersNorPromises() throws {
     var (plain, leader) = (member(2, .none), member(1))
     let reply = plain.reply(to: try offer(&leader, at: 0), standing(.follower), recorded_ns: .max, now: at(1))
-    let own = plain.takeOffer(standing(.leader), now: at(1))
-    #expect(reply == nil && own == nil && !plain.isUsed)
+    let offers = plain.takeDueOffer(standing(.leader))
+    #expect(reply == nil && !offers && !plain.isUsed)
   }
 
   // MARK: Promises

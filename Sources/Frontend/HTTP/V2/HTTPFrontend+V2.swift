@@ -121,7 +121,10 @@ extension HTTPFrontend {
         return
       case .get(let query, let isQuorum):
         exchange.kind = .gets
-        if isQuorum, calls.readsWait { return try calls.wait(connection, stream: exchange.number) }
+        if isQuorum, calls.readsWait {
+          calls.hasClientRead = true
+          return try calls.wait(connection, stream: exchange.number)
+        }
         return try get(&calls, connection, exchange, query, reply)
       case .change(let command, let isSilent):
         exchange.kind = V2Metrics.Kind(command.action)

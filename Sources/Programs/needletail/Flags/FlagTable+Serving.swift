@@ -352,7 +352,8 @@ extension Flag {
     traits: .safetyCritical)
   static let readLeases = Flag(
     "read-leases", choice: \.node.consensus.readLeases,
-    "none or leader. Set leader on all members to let the leader serve linearizable reads without a round trip. "
+    "none, leader or all. Set leader on all members to let the leader serve linearizable reads without a round trip. "
+      + "With all, this member does so as a follower or learner too, and writes wait for it. "
       + "The members' clock rates must then differ by less than 10%.")
   static let leaseReads = Flag(
     "experimental-lease-reads", .boolean, "false", "The same as --read-leases=leader, unless --read-leases is given.")
