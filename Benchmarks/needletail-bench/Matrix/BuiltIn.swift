@@ -250,6 +250,8 @@ enum BuiltIn {
         {server: needletail-grpc, members: [3, 5], rtt: 20ms, endpoint: [leader, follower], reads: [linearizable, serializable]}
       etcd:
         {server: etcd, members: [3, 5], rtt: 20ms, endpoint: [leader, follower], reads: [linearizable, serializable]}
+      leader lease: {server: needletail-grpc, members: [3, 5], rtt: 20ms, endpoint: leader, flags: [--read-leases=leader]}
+      all leases:   {server: needletail-grpc, members: [3, 5], rtt: 20ms, endpoint: follower, flags: [--read-leases=all]}
       # The leader has a quorum in its own site, so it need not wait for the distant member.
       needletail two sites: {server: needletail-grpc, members: 2+1, rtt: 1ms/60ms, leader: a}
       etcd two sites:       {server: etcd, members: 2+1, rtt: 1ms/60ms, leader: a}
