@@ -6,14 +6,15 @@ import NeedletailTransport
 extension Router {
   @inline(never)
   mutating func resumeReads(_ table: inout ConnectionTable) {
-    let reads = calls.server.status.reads
+    // Under a lease, the batch's new reads need not wait just because earlier ones have.
+    let (reads, readsWait) = (calls.server.status.reads, calls.readsWait)
     var granted: UInt64
     repeat {
       granted = reads.grantedTicket
       while let batch = calls.waiting.take(granted: granted) {
         calls.beginConfirmedReads()
         resume(batch, nil, &table)
-        calls.endConfirmedReads()
+        calls.readsWait = readsWait
         calls.waiting.giveBack(batch)
       }
     } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
@@ -23,7 +24,7 @@ extension Router {
       calls.disk.earlierWaits = Int(batch.calls[0].diskWaits)
       resume(batch, nil, &table)
       calls.disk.earlierWaits = 0
-      calls.endConfirmedReads()
+      calls.readsWait = readsWait
       batch.free()
     }
     let isLeaderless = calls.server.isLeaderless

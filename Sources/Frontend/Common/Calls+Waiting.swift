@@ -92,8 +92,6 @@ extension Calls {
     loadAuthState()
     readsWait = false
   }
-
-  mutating func endConfirmedReads() { readsWait = !isOnlyMember }
 }
 
 extension UnsafeMutablePointer where Pointee == ReactorConnection {
