@@ -44,8 +44,8 @@ struct ReadGrants {
   /// Entries that a quorum has stored and that are not committed, and since when.
   private var heldBack: [(index: UInt64, since_ns: UInt64)] = []
   private var committed: UInt64 = 0
-  /// Not yet recorded.
-  private var expirations = 0
+  /// The holders that a write has outwaited, until that is reported.
+  private var outwaited: [NodeID] = []
 
   init(_ options: ConsensusOptions) { (heartbeat_ns, second_ns) = (options.heartbeat_ns, options.second_ns) }
 
@@ -66,7 +66,7 @@ struct ReadGrants {
       return
     }
     for i in askers.indices where askers[i].end_ns != 0 && askers[i].end_ns <= now_ns {
-      if askers[i].echoedFloor < heldBack.last?.index ?? 0 { expirations += 1 }
+      if askers[i].echoedFloor < heldBack.last?.index ?? 0 { outwaited.append(askers[i].id) }
       askers[i].end_ns = 0
       askers[i].bar(now_ns: now_ns, second_ns: second_ns)
     }
@@ -149,7 +149,10 @@ struct ReadGrants {
     if isHolding, quorum > max(index, heldBack.last?.index ?? 0), heldBack.count < Self.heldBackMax {
       heldBack.append((quorum, now_ns))
     }
-    for _ in 0..<exchange(&expirations, with: 0) { effects.append(.record(.readLeaseExpired)) }
+    for id in exchange(&outwaited, with: []) {
+      effects.append(.record(.readLeaseExpired))
+      effects.log(.warning, "writes waited for a read lease to expire", ["remote-peer-id": hex(id)])
+    }
   }
 
   func checkInvariants() {

@@ -60,6 +60,17 @@ private struct Grantor {
     #expect(leader.grants.commitLimit == nil)
   }
 
+  @Test(arguments: [9, 10]) func anExpiredLeaseIsLoggedWithItsHolderIfAWriteHasWaited(quorum: UInt64) {
+    var (leader, effects) = (Grantor(), Effects())
+    _ = leader.offer(at: 20)
+    for ms: UInt64 in [30, 470, 480] {
+      leader.pass(to: ms)
+      leader.grants.measure(quorum: quorum, committed: 9, now_ns: ns(ms), &effects)
+    }
+    let holders = effects.list.compactMap { if case .log(let record) = $0 { record.fields[0].value } else { nil } }
+    #expect(holders == (quorum == 10 ? ["2"] : []))
+  }
+
   @Test func theFloorCoversWhatIsDurableHereOrOnAQuorum() {
     var leader = Grantor()
     for (own, quorum, floor): (UInt64, UInt64, UInt64) in [(11, 10, 11), (11, 14, 14), (3, 3, 14)] {
