@@ -458,7 +458,8 @@ def record(report, store, options, rng, path):
         if options.evict:
             disk_waits += sum(metric(server.url, "needletail_disk_waits_total") for server in servers)
         if options.leases == "all":
-            leased_commits += sum(metric(server.url, "needletail_read_lease_commit_delay_seconds_count") for server in servers)
+            members = [server for server in servers if isinstance(server, Member)]
+            leased_commits += sum(member.metric("needletail_read_lease_commit_delay_seconds_count") for member in members)
         end_life(servers)
         gate.close()
         gate.wait_until_empty()

@@ -1,5 +1,6 @@
 """Several members as processes of one machine, and relays between them that can be cut."""
 
+import http.client
 import os
 import selectors
 import socket
@@ -7,11 +8,13 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import closing
 
 from .hosts import Host
 from .native import HASH_KV, STATUS, Client, Failure, StatusError, fields, message, revision_of
 from .servers import Process, Server, free_port
 from .waiting import eventually, retrying
+from .web import find_metric
 
 
 class Relay:
@@ -171,6 +174,14 @@ class Member(Process):
 
     def client(self, **options) -> Client:
         return Client(self.port, address=self.address, **options)
+
+    def metric(self, name: str) -> float:
+        """Also for a member on one of the test's hosts."""
+        with closing(http.client.HTTPConnection(self.address, self.port, timeout=60)) as connection:
+            connection.request("GET", "/metrics")
+            value = find_metric(connection.getresponse().read().decode(), name)
+        assert value is not None, f"{self.name} does not report {name}"
+        return value
 
     def status(self) -> tuple[int, int]:
         """Its id, and its leader's."""
