@@ -64,6 +64,23 @@ struct HolderTests {
     #expect(try holders.get_ms(at: holders.members[1]) < 100)
   }
 
+  /// The last gets before the commit's arrival begin narrow rounds. The simulator fails if the holder then spins.
+  @Test(arguments: seeds(1)) func aHolderSleepsWhileItsUnneededRoundsAreInFlight(seed: UInt64) throws {
+    let holders = try Holders(seed, members: 5)
+    let (cluster, holder) = (holders.cluster, holders.members[1])
+    for lease: Int64 in 1...5 {
+      let write = ClusterCommand(id: UInt64(cluster.requests.count), kind: .grant(lease: lease, ttl: 600))
+      try cluster.send(SimulatedRequest(write), to: holders.members[0])
+      try cluster.advance(milliseconds: 60)
+      for _ in 0..<30 {
+        try cluster.send(SimulatedRequest(RangeRequest(.key([1]))), to: holder)
+        try cluster.advance(milliseconds: 1)
+      }
+      try cluster.advance(milliseconds: 300)
+    }
+    #expect(holders.holderCount == 4)
+  }
+
   @Test(arguments: seeds(1)) func aHoldersCrashStallsWritesOnceForLessThanItsPromise(seed: UInt64) throws {
     let holders = try Holders(seed)
     let leader = holders.members[0]
@@ -128,7 +145,8 @@ struct HolderTests {
   }
 
   /// The simulator's check C2 fails if the voter would serve a read while the learner is ahead.
-  @Test(arguments: seeds(2)) func theOnlyVoterWaitsForAnEntryThatItsLearnerHasApplied(seed: UInt64) throws {
+  @Test(arguments: seeds(2), [false, true])
+  func theOnlyVoterWaitsForAnEntryThatItsLearnerHasApplied(seed: UInt64, readsLease: Bool) throws {
     let cluster = try SimulatedCluster.scripted(from: seed, members: 1) { !$0.mixesVersions }
     let voter = try cluster.elect()[0]
     let (learner, process) = (try cluster.addLearner(at: voter), try #require(voter.process))
@@ -139,7 +157,8 @@ struct HolderTests {
       process.isApplying = false
       cluster.applySoon(voter, process)
     }
-    _ = try cluster.call(SimulatedRequest(RangeRequest(.key([1]))), at: voter).get()
+    let keys = SimulatedRequest(.leaseTimeToLive, LeaseRequest(8, keys: true))
+    _ = try cluster.call(readsLease ? keys : SimulatedRequest(RangeRequest(.key([1]))), at: voter).get()
     #expect(process.tree.applied.index == learner.process?.tree.applied.index)
   }
 }

@@ -16,11 +16,11 @@ private final class Script {
   private let value: [UInt8]?
 
   /// The calls are campaigns for odd seeds.
-  init(seed: UInt64) throws {
+  init(seed: UInt64, members count: Int = 3) throws {
     // Without pre-vote, a member that was cut off causes an election when it returns.
-    cluster = try SimulatedCluster.scripted(from: seed) { $0.options.preVote }
+    cluster = try SimulatedCluster.scripted(from: seed, members: count) { $0.options.preVote }
     let members = try cluster.elect()
-    (leader, follower, value) = (members[0], members[1], seed % 2 == 0 ? nil : [0x76])
+    (leader, follower, value) = (members[0], members[1 % count], seed % 2 == 0 ? nil : [0x76])
     for lease in [Self.holder, Self.client] { try cluster.execute(.grant(lease: lease, ttl: 600), at: members[0]) }
   }
 
@@ -67,6 +67,32 @@ struct LockTests {
     try script.heal()
     let roundsAfter = gate.rounds.load(ordering: .relaxed)
     #expect(script.cluster.oracle.revision == revision + 1 && roundsAfter == rounds)
+  }
+
+  /// The voter has applied the unlock. Its learner has also applied the end of the waiter's lease.
+  @Test(arguments: seeds(1)) func theOnlyVoterGrantsNoLockThatItsLearnerKnowsToBeLost(seed: UInt64) throws {
+    let script = try Script(seed: seed, members: 1)
+    let (cluster, voter, process) = (script.cluster, script.leader, try #require(script.leader.process))
+    try cluster.addLearner(at: voter)
+    try script.win(Script.holder, at: voter)
+    let waiter = try script.wait(Script.client, at: voter)
+    try cluster.advance(until: { !process.isApplying })
+    process.isApplying = true
+    try cluster.unlock(lease: Script.holder, at: voter)
+    try cluster.advance(milliseconds: 50)
+    let count = process.unapplied.count
+    try cluster.send(SimulatedRequest(ClusterCommand(id: 99, kind: .revoke(lease: Script.client))), to: voter)
+    try cluster.advance(until: { !script.hasKey(Script.client) })
+    let later = Array(process.unapplied[count...])
+    process.unapplied.removeLast(later.count)
+    try cluster.guarded(voter) { while !$0.unapplied.isEmpty { _ = try cluster.applyNext(voter, $0) } }
+    process.unapplied = later
+    try cluster.advance(milliseconds: 50)
+    #expect(waiter.request.ending == nil)
+    process.isApplying = false
+    cluster.applySoon(voter, process)
+    try cluster.advance(until: { waiter.request.ending != nil })
+    #expect(waiter.request.ending?.error != nil)
   }
 
   @Test(arguments: seeds(4)) func aCancelledCallSparesTheKeyWithWhichItsClientHasWonElsewhere(seed: UInt64) throws {

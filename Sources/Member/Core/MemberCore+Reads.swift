@@ -49,7 +49,9 @@ extension MemberCore {
   }
 
   mutating func nextReadDeadline_ns() -> UInt64? {
-    let isNarrow = !lifecycle.isSoleVoter && (directReads.awaitsNarrowRound || node.awaitsNarrowRound)
+    // A lease can grant the reads of a direct round that is still in flight. Nothing widens it then.
+    let isNarrow =
+      !lifecycle.isSoleVoter && ((directReads.awaitsNarrowRound && !reads.isIdle) || node.awaitsNarrowRound)
     return earlier(reads.nextDeadline_ns, isNarrow ? nextWideRound_ns() : nil)
   }
 

@@ -21,7 +21,7 @@ extension MemberCore {
     case .snapshot: serveSnapshot(request, &effects)
     case .leaseLeases: leases.listings.add(request, &effects)
     case .leaseKeepAlive, .leaseTimeToLive:
-      if lifecycle.isSoleVoter, leases.isSettled { return serveLease(request, &effects) }
+      if lifecycle.isSoleVoter, leases.isSettled, !mayLagLearner(request) { return serveLease(request, &effects) }
       guard isLeader || lifecycle.isSoleVoter else { return forwarding.add(request, &effects) }
       awaitConfirmation(of: request, &effects)
     case .moveLeader where !isLeader: effects.reject(request.reply, MemberRules.notLeader)
@@ -108,9 +108,12 @@ extension MemberCore {
 
   // MARK: Leases
 
+  /// For the only voter: a lease's keys must include those that a learner has returned already.
+  private func mayLagLearner(_ request: MemberRequest) -> Bool { !isOnlyMember && request.rpc == .leaseTimeToLive }
+
   private mutating func awaitConfirmation(of request: MemberRequest, _ effects: inout Effects) {
     if lifecycle.isSoleVoter {
-      leases.add(request, round: 0, &effects)
+      leases.add(request, round: 0, index: mayLagLearner(request) ? node.standing.committed : 0, &effects)
     } else if isConfirmed(bySenderOf: request) {
       // Without this index, a lease that was just granted would look missing.
       leases.add(request, round: 0, index: mutant(.renewalIgnoresCommit) ? 0 : node.standing.committed, &effects)

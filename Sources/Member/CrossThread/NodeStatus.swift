@@ -15,7 +15,8 @@ package final class NodeStatus: Sendable {
   package let isLearner = Atomic<Bool>(false)
   /// See `Lifecycle.isSoleVoter`.
   package let isSoleVoter = Atomic<Bool>(true)
-  private let isOnlyMember = Atomic<Bool>(true)
+  /// See `ReadPath.onlyMember`.
+  package let isOnlyMember = Atomic<Bool>(true)
   /// See `MemberCore.learnerReads`.
   package let learnerReads = Atomic<Bool>(false)
   private let stateWord = Atomic<UInt8>(MemberState.bootstrapping.rawValue)

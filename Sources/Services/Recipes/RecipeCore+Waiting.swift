@@ -29,7 +29,7 @@ extension RecipeCore {
         // One claim is enough. Otherwise, calls at two members could overwrite each other's claims forever.
         if confirmation != .claim, modRevision != keys[place.key]?.written?.modRevision, !mutant(.winsWithoutClaim) {
           propose(.transaction(place.claiming), for: call, .claiming)
-        } else if confirmation == nil, call.hasWaited, !isSoleVoter, !mutant(.winsUnconfirmed) {
+        } else if confirmation == nil, call.hasWaited, !isOnlyMember, !mutant(.winsUnconfirmed) {
           confirm(call)
         } else {
           won(call, place, header)
@@ -101,8 +101,8 @@ extension RecipeCore {
 
   // MARK: Winning
 
-  /// The only voter's view is always current.
-  private var isSoleVoter: Bool { inbox.status.isSoleVoter.load(ordering: .relaxed) }
+  /// The only member's view is always current. A learner could be ahead of the only voter.
+  private var isOnlyMember: Bool { inbox.status.isOnlyMember.load(ordering: .relaxed) }
 
   private func confirm(_ call: RecipeCall) {
     guard call.step != .confirming else { return }
