@@ -32,6 +32,7 @@ package struct LeaseTable: Sendable {
 
   /// A revocation is proposed again if it has not been applied after this long.
   private static let retry_ns: UInt64 = 3_000_000_000
+  private static let renewalWait_ns: UInt64 = 100_000_000
 
   private var leases = PagedMap<Lease>()
   /// One entry per lease, at or before the lease's real deadline. A renewal does not touch the entry, which is
@@ -126,7 +127,10 @@ package struct LeaseTable: Sendable {
   package var firstDeadline_ns: UInt64? { heap.first?.at_ns }
 
   /// Returns up to `most` expired leases whose revocation the caller must propose. Examines at most `stepsMax` leases.
-  package mutating func expired(now_ns: UInt64, most: Int, stepsMax: Int = .max) -> [Int64] {
+  /// `renewals` has the arrival times of renewals that still wait. A lease with a timely one is examined again later.
+  package mutating func expired(now_ns: UInt64, most: Int, stepsMax: Int = .max, renewals: [Int64: UInt64] = [:])
+    -> [Int64]
+  {
     var found: [Int64] = []
     for _ in 0..<stepsMax {
       guard found.count < most, let first = heap.first, first.at_ns <= now_ns, var lease = lease(first.id) else {
@@ -134,6 +138,10 @@ package struct LeaseTable: Sendable {
       }
       if lease.expiry_ns > now_ns {
         move(first.id, to_ns: lease.expiry_ns)
+        continue
+      }
+      if let received_ns = renewals[first.id], received_ns < lease.expiry_ns {
+        move(first.id, to_ns: now_ns + LeaseTable.renewalWait_ns)
         continue
       }
       lease.isRevoking = true

@@ -62,6 +62,30 @@ struct LeaseRaceTests {
     #expect(script.cluster.faults[.leaseExpiry] == 1 && script.cluster.oracle.leaseCount == 1)
   }
 
+  /// The second grant fails, but the renewal must wait until it is applied. The other lease expires meanwhile.
+  @Test(arguments: seeds(2)) func aLeaseDoesNotExpireWhileATimelyRenewalWaitsForAnotherGrantOfItsID(seed: UInt64) throws
+  {
+    let cluster = try SimulatedCluster.scripted(from: seed, members: 1)
+    let member = try cluster.elect()[0]
+    // With a learner, the consensus thread applies nothing itself.
+    try cluster.addLearner(at: member)
+    let process = try #require(member.process)
+    for lease: Int64 in 1...2 { try cluster.execute(.grant(lease: lease, ttl: 1), at: member) }
+    try cluster.advance(milliseconds: 800)
+    try cluster.advance(until: { !process.isApplying })
+    process.isApplying = true
+    try cluster.send(SimulatedRequest(ClusterCommand(id: 99, kind: .grant(lease: 1, ttl: 1))), to: member)
+    try cluster.advance(milliseconds: 50)
+    cluster.later(400_000_000) { cluster in
+      process.isApplying = false
+      cluster.applySoon(member, process)
+    }
+    let response = try cluster.call(SimulatedRequest(renewing: 1), at: member).get()
+    #expect(try response.withUnsafeBytes { try LeaseResponse($0).ttl } == 1)
+    try cluster.advance(milliseconds: 50)
+    #expect(cluster.oracle.leases[1] != nil && cluster.oracle.leases[2] == nil)
+  }
+
   /// The renewal's ReadIndex round ends after the lease's deadline.
   @Test(arguments: seeds(2)) func aLeaseDoesNotExpireWhileATimelyRenewalWaitsForItsRound(seed: UInt64) throws {
     let cluster = try SimulatedCluster.scripted(from: seed) {

@@ -235,7 +235,7 @@ struct Leases {
   mutating func findExpired(round granted: UInt64, now_ns: UInt64) {
     guard case .confirming(let round, let since_ns) = expiry, round <= granted else { return }
     // Revoke nothing while a request that arrived in time waits for its authorization or confirmation. A request that
-    // waits only for an entry about its lease does not delay the revocations.
+    // waits only for an entry about its lease protects just that lease, so that no client can delay all revocations.
     let hasTimelyRequest =
       authorizing.contains { $0 <= since_ns }
       || waiting.contains {
@@ -243,7 +243,9 @@ struct Leases {
       }
     guard !hasTimelyRequest || mutant(.revokesUnconfirmed) else { return }
     let most = options.leases.revocationsPerTick
-    let found = table.expired(now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax)
+    let renewals = waiting.lazy.filter { $0.request.rpc == .leaseKeepAlive }.map { ($0.lease, $0.request.received_ns) }
+    let found = table.expired(
+      now_ns: since_ns, most: most, stepsMax: Self.heapStepsMax, renewals: Dictionary(renewals, uniquingKeysWith: min))
     expired += found
     // Continue without a pause if the search ran out of steps, which renewed leases alone can cause.
     let goesOn = found.count < most && table.mayHaveExpired(now_ns: since_ns)
