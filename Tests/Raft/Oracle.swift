@@ -105,7 +105,10 @@ struct Oracle {
       }
       votes[key] = message.to
     }
-    if message.type == .appendResponse, message.index > storage.lastIndex {
+    // The write that releases a response can also replace its entries with those of a later leader. No member can tell that
+    // from two writes.
+    let isReplaced = ((try? storage.term(at: storage.lastIndex)) ?? 0) > message.term
+    if message.type == .appendResponse, message.index > storage.lastIndex, !isReplaced {
       throw Violation("\(member.id) acknowledges \(message.index), stored up to \(storage.lastIndex)")
     }
     if message.type == .appendResponse, message.index > 0, message.to <= NodeID(members.count) {
