@@ -95,7 +95,7 @@ static: deps ## Build needletail, needletailctl and needletail-bench with the Sw
 	$(BUILD_RELEASE) $(STATIC) --target Shipped
 	$(BUILD_RELEASE) $(STATIC) --product needletail-bench
 
-install: ## Install the binaries of `make static`, a systemd unit, man pages and completions (PREFIX=/usr/local)
+install: ## Install the binaries of `make static`, a systemd unit, man pages, completions and alert rules (PREFIX=/usr/local)
 	packaging/install .build-static/release $(PREFIX) $(DESTDIR)
 
 lib: ## Build the C library, its header and its pkg-config file in .build-lib
