@@ -52,6 +52,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: needletail}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "2381"}
     spec:
       automountServiceAccountToken: false
       # A Service named etcd would otherwise add ETCD_ variables, which the server reads as flags.

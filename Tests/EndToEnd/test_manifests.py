@@ -221,3 +221,11 @@ def test_pods_can_find_each_other_before_they_are_ready() -> None:
     [budget] = kubernetes_objects("PodDisruptionBudget")
     for selector in [budget["spec"]["selector"]["matchLabels"], *(service["selector"] for service in services.values())]:
         assert selector == specification["template"]["metadata"]["labels"]
+
+
+@pytest.mark.parametrize(("kind", "manifest"), [("StatefulSet", "kubernetes.yaml"), ("Deployment", REPLICAS)])
+def test_pods_direct_prometheus_to_their_metrics_port(kind: str, manifest: str) -> None:
+    [workload] = kubernetes_objects(kind, manifest)
+    annotations = workload["spec"]["template"]["metadata"]["annotations"]
+    assert annotations["prometheus.io/scrape"] == "true"
+    assert f"--listen-metrics-urls=http://0.0.0.0:{annotations['prometheus.io/port']}" in pod_container(workload, 0, manifest).command
