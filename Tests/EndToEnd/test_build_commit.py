@@ -1,4 +1,4 @@
-"""The build embeds its commit, and installed binaries report it."""
+"""The build embeds its commit, and installed binaries report it and keep their symbols."""
 
 import json
 import re
@@ -56,6 +56,13 @@ def test_same_commit_leaves_the_file_untouched(checkout: Path, tmp_path: Path) -
     assert (tmp_path / "out.swift").stat().st_mtime_ns == before
 
 
+def assert_only_debug_information_is_stripped(directory: Path) -> None:
+    """perf needs the symbols of local functions. The names of Swift's functions begin with $s."""
+    for binary in (directory / "needletail", directory / "needletailctl"):
+        assert output("nm", binary).count(" t $s") > 1000, binary
+        assert " .debug_" not in output("readelf", "--sections", "--wide", binary), binary
+
+
 def test_installed_binaries(tools: Path, tmp_path: Path) -> None:
     commit = output(tools / "needletail", "--version").partition("Git SHA: ")[2].strip()
     assert re.fullmatch(COMMIT, commit)
@@ -66,3 +73,10 @@ def test_installed_binaries(tools: Path, tmp_path: Path) -> None:
     assert header["compiler"].startswith("Swift version ")
     assert '.SS "matrix"' in (tmp_path / "usr/share/man/man1/needletail-bench.1").read_text()
     assert "matrix" in (tmp_path / "usr/share/bash-completion/completions/needletail-bench").read_text()
+    assert (tmp_path / "usr/share/needletail/alerts.yml").read_text() == (ROOT / "packaging/alerts.yml").read_text()
+    assert_only_debug_information_is_stripped(tmp_path / "usr/bin")
+
+
+def test_binaries_of_the_image(tools: Path, tmp_path: Path) -> None:
+    output(ROOT / "packaging/rootfs", tools, tmp_path / "root")
+    assert_only_debug_information_is_stripped(tmp_path / "root/usr/local/bin")
