@@ -12,11 +12,6 @@ protocol Frontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ bytes: UnsafeRawBufferPointer
   ) -> Int
 
-  /// Serves a call that has waited for ReadIndex or the disk, or fails it with `failure`.
-  mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
-    _ failure: StatusError?)
-
   /// Arranges to send a large range that has waited for its slot and is now open.
   mutating func resume(_ range: ChunkedRange)
 

@@ -6,25 +6,20 @@ import NeedletailTransport
 extension Router {
   @inline(never)
   mutating func resumeReads(_ table: inout ConnectionTable) {
-    // Under a lease, the batch's new reads need not wait just because earlier ones have.
-    let (reads, readsWait) = (calls.server.status.reads, calls.readsWait)
+    let reads = calls.server.status.reads
     var granted: UInt64
     repeat {
       granted = reads.grantedTicket
       while let batch = calls.waiting.take(granted: granted) {
         calls.beginConfirmedReads()
         resume(batch, nil, &table)
-        calls.readsWait = readsWait
         calls.waiting.giveBack(batch)
       }
     } while calls.waiting.hasTickets && reads.waitOn(Int(calls.reactor), seen: granted)
     calls.pacing.served(through: granted)
     for var batch in calls.waiting.takePostponed() {
       calls.beginConfirmedReads()
-      calls.disk.earlierWaits = Int(batch.calls[0].diskWaits)
       resume(batch, nil, &table)
-      calls.disk.earlierWaits = 0
-      calls.readsWait = readsWait
       batch.free()
     }
     let isLeaderless = calls.server.isLeaderless
@@ -45,25 +40,23 @@ extension Router {
   /// These calls have passed ReadIndex, and no later snapshot is older than the one that they were to read.
   @inline(never)
   mutating func resumeDiskReads(_ table: inout ConnectionTable) {
-    let readsWait = exchange(&calls.readsWait, with: false)
     var last: ConnectionPointer?
     let reads = calls.disk.takeReady(now_ns: calls.now_ns)
     // Serving one call can end another's range, which must know by then that its step has left the queue.
     for read in reads where read.failure == nil { read.step?.isDone = true }
     for read in reads where read.step == nil {
       calls.disk.setResumed(read)
-      read.frame.withUnsafeBytes { resume(read.call, frames: $0, read.failure, after: &last, &table) }
+      read.frame.withUnsafeBytes { resume(read.resumedCall, frames: $0, read.failure, after: &last, &table) }
     }
     if let last { settle(last, &table) }
     calls.disk.setResumed(nil)
-    calls.readsWait = readsWait
     for read in reads { resume(afterStep: read, &table) }
   }
 
   private mutating func resume(afterStep read: DiskRead, _ table: inout ConnectionTable) {
     guard let range = read.step?.range, range.diskRead === read else { return }
     if let failure = read.failure { return abort(range, failure, &table) }
-    range.connection.pointee.awaitsChunk = false
+    range.endStep()
     if range.client.isMultiplexed { grpc.resume(range) } else { range.connection.pointee.pauseUntilDrained() }
     table.touch(range.connection)
   }
@@ -79,29 +72,53 @@ extension Router {
     if let last { settle(last, &table) }
   }
 
-  /// `last` is the connection of the previous call, which has yet to be settled.
+  /// The one way out of the waits for ReadIndex and the disk. `last` is the connection of the previous call, which has yet to
+  /// be settled.
   @inline(__always)
   private mutating func resume(
     _ call: WaitingCall, frames: UnsafeRawBufferPointer, _ failure: StatusError?, after last: inout ConnectionPointer?,
     _ table: inout ConnectionTable
   ) {
-    guard let connection = table.find(slot: call.slot, generation: call.generation) else {
-      // The other frontends finished their calls when the connection closed.
-      return native.fail(&calls, frames, since_ns: call.since_ns, .cancelled, nil)
-    }
-    if connection != last {
+    let connection = table.find(slot: call.slot, generation: call.generation)
+    if let connection, connection != last {
       if let last { settle(last, &table) }
       table.prepareOutput(connection)
+      last = connection
     }
-    last = connection
-    connection.pointee.deferredResponses -= 1
+    var past = call.past
+    past.isConfirmed = true
+    let outer = calls.enter(past)
+    defer { calls.leave(outer) }
+    // The other frontends finished their calls when the connection closed.
+    guard let connection else { return native.fail(&calls, frames, .cancelled, nil) }
+    connection.pointee.endWait()
     table.touch(connection)
     switch connection.pointee.payload {
-    case .native: native.resume(&calls, connection, call, frames: frames, failure)
-    case .http: http.resume(&calls, connection, call, frames: frames, failure)
-    case .grpc: grpc.resume(&calls, connection, call, frames: frames, failure)
+    case .native: native.resume(&calls, connection, stream: call.stream, frames: frames, token: call.token, failure)
+    case .http: http.resume(&calls, connection, stream: call.stream, failure)
+    case .grpc: grpc.resume(&calls, connection, stream: call.stream, failure)
     case .undecided: break
     }
+  }
+
+  /// Each connection counts exactly its entries in the queues. Otherwise it would stop reading, or never close.
+  func countsWaitingCalls(_ table: borrowing ConnectionTable) -> Bool {
+    var counts: [ConnectionPointer: Int32] = [:]
+    for name in calls.waiting.connections + calls.disk.connections {
+      if let connection = table.find(slot: name.slot, generation: name.generation) {
+        counts[connection, default: 0] += 1
+      }
+    }
+    for range in calls.ranges.queue.waiting where !range.client.isMultiplexed {
+      counts[range.connection, default: 0] += 1
+    }
+    var slot = 0
+    while let connection = table.occupied(from: &slot) {
+      if case .queued = HTTPConnection.of(connection)?.exchange?.phase { counts[connection, default: 0] += 1 }
+      let queued = connection.pointee.queuedCalls
+      guard queued == counts[connection] ?? 0, queued <= connection.pointee.deferredResponses else { return false }
+    }
+    return true
   }
 
   private mutating func settle(_ connection: ConnectionPointer, _ table: inout ConnectionTable) {

@@ -14,6 +14,7 @@ package struct Router: Handler {
   var grpc: GRPCFrontend
   private var tunnels = HTTPTunnels()
   private var deliveries = DeliveryQueue()
+  private var choresDue_ns: UInt64 = 0
 
   /// Call this and `close` on the reactor's thread.
   package init(_ context: FrontendContext, reactor: Int, metrics: ThreadMetrics) throws(ReactorError) {
@@ -79,6 +80,13 @@ package struct Router: Handler {
     http.turn(&calls, &table)
     grpc.turn(&calls, &table)
     if _slowPath(!grpc.dueForHTTP.isEmpty) { tunnels.turn(&calls, &http, &grpc, &table) }
+    if _slowPath(calls.now_ns >= choresDue_ns) { doChores(&table) }
+  }
+
+  @inline(never)
+  private mutating func doChores(_ table: inout ConnectionTable) {
+    choresDue_ns = calls.now_ns + 250_000_000
+    assert(countsWaitingCalls(table))
   }
 
   // MARK: - Protocol dispatch

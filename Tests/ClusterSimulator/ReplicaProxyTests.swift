@@ -146,7 +146,8 @@ private struct Follower {
 
   @Test func aProbeThatHasWaitedThroughAnOutageHidesNoLaterOutage() {
     var (probes, effects) = (Probes(confirmed: 1), ReplicaEffects(seed: 1))
-    probes.succeeded(probes.sendUntracked(on: connection, now_ns: 0, &effects), now_ns: 4 * ReplicaTime.second)
+    let probe = probes.sendUntracked(on: connection, now_ns: 0, &effects)
+    probes.succeeded(probe, now_ns: 4 * ReplicaTime.second, &effects)
     #expect([6, 7].map { probes.hasOutage(until_ns: $0 * ReplicaTime.second) } == [false, true])
   }
 

@@ -1,9 +1,27 @@
-// Which requests wait for a ReadIndex round, and how they join the reactor's `WaitingCalls`.
+// The past of a call that waits, which requests wait for a ReadIndex round, and how they join the reactor's `WaitingCalls`.
 import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 
 extension Calls {
+  /// When the call that is being served arrived.
+  @inline(__always) var arrival_ns: UInt64 { past.isEmpty ? now_ns : past.since_ns }
+
+  /// The past of the call that is being served, with all of its waits up to this batch.
+  var settledPast: CallPast {
+    var past = past
+    past.since_ns = arrival_ns
+    if past.awaited != nil { server.status.reads.endWait(of: &past, now_ns: now_ns) }
+    return past
+  }
+
+  /// The past with which the call that is being served begins a wait.
+  func past(awaiting wait: CallPast.Wait) -> CallPast {
+    var past = settledPast
+    past.awaited = wait
+    return past
+  }
+
   /// A read has the same timeout as a write.
   var patience_ns: UInt64 { server.status.requestTimeout_ns }
 
@@ -40,16 +58,17 @@ extension Calls {
     return false
   }
 
-  /// Queues a call for a ReadIndex round. The frontend keeps the request.
+  /// Queues a call for a ReadIndex round. The frontend keeps the request, and the result if it may end the call itself.
+  @discardableResult
   mutating func wait(
     _ connection: ConnectionPointer, stream: UInt32, requiresLeader: Bool = false, _ memory: CallMemory = CallMemory()
-  ) throws(StatusError) {
+  ) throws(StatusError) -> CallPast {
+    let past = joinTicket(reads: 1)
     // The wait is bounded, so that each call need not be checked continually for a lost leader.
-    let until_ns = now_ns + patience_ns
     try waiting.add(
-      connection.name, stream: stream, requiresLeader: requiresLeader, until_ns: until_ns, ticket: joinedTicket(),
-      memory)
-    connection.pointee.deferResponse()
+      connection.name, stream: stream, requiresLeader: requiresLeader, past, until_ns: now_ns + patience_ns, memory)
+    connection.pointee.beginWait()
+    return past
   }
 
   /// Queues `count` native frames for a ReadIndex round, for no longer than the client's timeout.
@@ -58,11 +77,9 @@ extension Calls {
   ) throws(StatusError) {
     guard !isMemoryShort || frames.count < 1 << 10 else { throw .tooManyRequests }
     let patience = wait_ms == 0 ? patience_ns : min(patience_ns, UInt64(wait_ms) * 1_000_000)
-    if try waiting.add(
-      connection.name, frames, token: token(of: connection), since_ns: now_ns, until_ns: now_ns + patience,
-      ticket: joinedTicket(reads: count))
-    {
-      connection.pointee.deferResponse()
+    let past = joinTicket(reads: count)
+    if try waiting.add(connection.name, frames, token: token(of: connection), past, until_ns: now_ns + patience) {
+      connection.pointee.beginWait()
     }
   }
 
@@ -71,26 +88,26 @@ extension Calls {
     keepsTokens ? NativeStreams.of(connection)?.token ?? [] : nil
   }
 
-  /// The batch's ReadIndex ticket, taken on first use. One ticket covers all requests of the batch, because they were
+  /// The batch's ReadIndex ticket is taken on first use. One ticket covers all requests of the batch, because they were
   /// sent before the batch began.
-  private mutating func joinedTicket(reads: Int = 1) -> UInt64 {
+  private mutating func joinTicket(reads: Int) -> CallPast {
     if ticket == 0 { ticket = server.status.reads.join(Int(reactor)) }
     pacing.joined(ticket, reads: reads)
-    return ticket
+    var past = past(awaiting: .quorum)
+    past.ticket = ticket
+    return past
   }
 
-  /// Requeues frames that could not be served yet.
-  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, since_ns: UInt64) {
-    waiting.postpone(
-      connection.name, frames, token: token(of: connection), since_ns: since_ns, diskWaits: disk.earlierWaits)
-    connection.pointee.deferResponse()
+  /// Requeues frames that cannot be served until the client has read earlier responses.
+  mutating func postpone(_ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer) {
+    waiting.postpone(connection.name, frames, token: token(of: connection), past(awaiting: .send))
+    connection.pointee.beginWait()
   }
 
-  /// Starts serving reads that ReadIndex has confirmed. Drops the pinned snapshot, which may predate the confirmation.
+  /// Call before reads that ReadIndex has confirmed are served. The pinned snapshot may predate the confirmation.
   mutating func beginConfirmedReads() {
     unpin()
     loadAuthState()
-    readsWait = false
   }
 }
 

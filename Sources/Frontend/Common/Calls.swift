@@ -33,8 +33,10 @@ struct Calls {
   var deadlines = CallDeadlines()
 
   private(set) var isOnlyMember = true
-  /// Linearizable reads need ReadIndex: see `ReadPath`. False while reads that are already confirmed are served.
-  var readsWait = false
+  /// Linearizable reads need ReadIndex: see `ReadPath`. False while a call that has passed it is served.
+  private(set) var readsWait = false
+  /// Of the call that is being served. It is not an argument, because that would cost every get.
+  private(set) var past = CallPast()
   var waiting = WaitingCalls()
   /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
   var ticket: UInt64 = 0
@@ -118,6 +120,20 @@ struct Calls {
     }
     chain.metrics.endBatch()
   }
+
+  /// Until `leave`, a call with this past is served or finished.
+  @inline(__always)
+  mutating func enter(_ next: CallPast) -> (past: CallPast, readsWait: Bool) {
+    let outer = (past, readsWait)
+    past = next
+    if next.isConfirmed { readsWait = false }
+    // Most reads that have waited for a round are never asked how long.
+    if let wait = next.awaited, wait.rawValue != CallPast.Wait.quorum.rawValue { past = settledPast }
+    return outer
+  }
+
+  @inline(__always)
+  mutating func leave(_ outer: (past: CallPast, readsWait: Bool)) { (past, readsWait) = outer }
 
   mutating func unpin() {
     guard pinned != nil else { return }

@@ -2,6 +2,7 @@
 // two, and no response blocks the loop for long. The frontends add only their framing.
 import NeedletailMVCC
 import NeedletailMember
+import NeedletailThreads
 import NeedletailTransport
 
 /// Once it is open, it holds a reader until it is deallocated. Only the reactor's thread accesses it.
@@ -24,6 +25,10 @@ final class ChunkedRange {
   let form: RangeStream.Form
   /// Has no body, because the request's bytes do not outlive their batch.
   let call: Call
+  private(set) var past: CallPast
+  /// What the range has waited for since `mark_ns`. Between two chunks that is the reactor, unless it is known to be more.
+  private var awaited = CallPast.Wait.queue
+  private var mark_ns = monotonicNanoseconds()
   /// Identifies the call on its connection.
   let id: UInt32
   let client: RangeClient
@@ -36,7 +41,7 @@ final class ChunkedRange {
   var isPostponed = false
   /// A `RangeStep` that runs, or whose results have not been taken.
   var diskRead: DiskRead?
-  var hasWaitedForDisk = false
+  var hasWaitedForDisk: Bool
   private(set) var progress = ReadProgress()
   /// Set by `prepareChunk`.
   private(set) var nextChunkBytes = ChunkedRange.chunkBytes
@@ -44,9 +49,10 @@ final class ChunkedRange {
   private(set) var bytesSent = 0
   private var bytesSeen = 0
 
-  init(_ call: Call, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32) {
+  init(_ call: Call, _ past: CallPast, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32) {
     self.call = Call(
       call.rpc, requestBytes: call.requestBytes, startedAt_ns: call.startedAt_ns, timeout_ms: call.timeout_ms)
+    (self.past, hasWaitedForDisk) = (past, past.diskWaits > 0)
     (self.form, self.connection, self.id, client) = (form, connection, id, RangeClient(connection))
   }
 
@@ -77,6 +83,7 @@ final class ChunkedRange {
     let isFull = !calls.memory.isHalfUsed && calls.ranges.allowsFullChunk(now_ns: calls.now_ns)
     guard connection.pointee.backlog < (isFull ? Self.backlogMax : Self.smallChunkBytes) else {
       connection.pointee.pauseUntilSent()
+      wait(for: .send)
       return false
     }
     guard isReady(&calls) else { return false }
@@ -87,7 +94,10 @@ final class ChunkedRange {
 
   /// False while a disk thread takes the next step. The router calls the frontend again afterwards.
   func isReady(_ calls: inout Calls) -> Bool {
-    if let step = diskRead?.step { return step.isDone }
+    if let step = diskRead?.step {
+      if !step.isDone { wait(for: .disk) }
+      return step.isDone
+    }
     guard let stream, calls.disk.policy.movesChunks || hasWaitedForDisk || stream.isCold else { return true }
     if client.isMultiplexed, !needsMeasuring {
       // A postponed range may be waiting for this one.
@@ -99,14 +109,23 @@ final class ChunkedRange {
     let step = RangeStep(
       stream, measuring: needsMeasuring ? calls.server.store.reads.sliceRecords : nil,
       bytesMax: calls.memory.isHalfUsed ? Self.smallChunkBytes : Self.chunkBytes)
-    let read = DiskRead(.step(step), WaitingCall(connection.name, stream: id), id: id)
+    let read = DiskRead(.step(step), WaitingCall(connection.name, stream: id, CallPast()), id: id)
     // A response that has begun can fail only by closing its connection, so it outlives its deadline.
     read.expire(
       at_ns: calls.now_ns + calls.rangePatience_ns, deadline_ns: size == nil && bytesSent == 0 ? call.deadline_ns : .max
     )
     (step.range, diskRead, connection.pointee.awaitsChunk) = (self, read, true)
     calls.disk.enqueue(read, now_ns: calls.now_ns)
+    wait(for: .disk)
     return false
+  }
+
+  /// A step that has not used the disk counts as the range's own work.
+  func endStep() {
+    connection.pointee.awaitsChunk = false
+    guard awaited == .disk else { return }
+    account(to: diskRead?.step?.hasUsedDisk == true ? .disk : nil)
+    awaited = .queue
   }
 
   var needsMeasuring: Bool { form == .measured && size == nil }
@@ -115,6 +134,8 @@ final class ChunkedRange {
   func measure(_ calls: inout Calls) throws(StatusError) -> Int? {
     assert(needsMeasuring)
     guard let stream, isReady(&calls) else { return nil }
+    beginWork()
+    defer { endWork(&calls) }
     let step = diskRead.take()?.step
     if let failure = step?.failure { throw failure }
     do throws(MVCCError) {
@@ -132,6 +153,8 @@ final class ChunkedRange {
   /// gRPC does not use this, because HTTP/2 flow control paces each stream separately.
   func produce(_ calls: inout Calls, _ appendChunk: () throws(StatusError) -> Chunk) throws(StatusError) -> Bool {
     while prepareChunk(&calls) {
+      beginWork()
+      defer { endWork(&calls) }
       let chunk = try appendChunk()
       bytesSent += chunk.size
       if chunk.isLast || chunk.size == 0 { return chunk.isLast }
@@ -171,7 +194,36 @@ final class ChunkedRange {
   /// Frees the range's slot or its place in the queue, and records the call as handled.
   func finished(_ calls: inout Calls, _ code: StatusCode, responseBytes: Int) {
     calls.remove(self)
+    count(&calls, code, responseBytes: responseBytes)
+  }
+
+  func count(_ calls: inout Calls, _ code: StatusCode, responseBytes: Int) {
+    account(to: awaited)
+    let outer = calls.enter(past)
     calls.finish(call, code, responseBytes: responseBytes, connection)
+    calls.leave(outer)
+  }
+
+  // MARK: Where the time goes
+
+  func wait(for next: CallPast.Wait) {
+    guard next != awaited else { return }
+    account(to: awaited)
+    awaited = next
+  }
+
+  func beginWork() {
+    account(to: awaited)
+    awaited = .queue
+  }
+
+  func endWork(_ calls: inout Calls) { account(to: nil) }
+
+  /// Nil is the range's own work.
+  private func account(to wait: CallPast.Wait?) {
+    let now_ns = monotonicNanoseconds()
+    if let wait { past.add(wait, ns: now_ns - mark_ns) }
+    mark_ns = now_ns
   }
 }
 

@@ -47,8 +47,7 @@ extension Calls {
   mutating func beginRange(
     _ call: Call, _ kind: RangeKind, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
   ) throws(StatusError) -> ChunkedRange {
-    let range = ChunkedRange(call, form, connection, id: id)
-    range.hasWaitedForDisk = disk.earlierWaits > 0
+    let range = ChunkedRange(call, settledPast, form, connection, id: id)
     if ranges.queue.hasSlot(for: range.client, kind) {
       try open(range, call.body)
       ranges.queue.run(range, of: range.client, kind)

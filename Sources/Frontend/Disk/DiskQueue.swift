@@ -9,7 +9,7 @@ enum DiskLimits {
   /// A connection may always have one waiting read of this size, so that others cannot shut it out.
   static var allowance: Int { 4 << 10 }
   /// After so many waits, a read continues on another thread instead of returning to its reactor.
-  static var waitsPerRead: Int { 4 }
+  static var waitsPerRead: UInt8 { 4 }
   /// The chunks of a connection that disk threads may build at a time. They are not yet charged to the memory budget.
   static var chunksPerConnection: Int { 4 }
   /// The weight of a read that occupies a thread. A get of one page weighs 1, because gets share a thread.

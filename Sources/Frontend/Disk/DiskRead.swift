@@ -21,18 +21,28 @@ final class DiskRead: DiskRequest, @unchecked Sendable {
   let id: UInt32
   /// If set, these pages are loaded instead of the work, together with those of other gets.
   let pages: PageSpan?
-  /// The call's waits, including this one, and when this one began.
-  var (waits, since_ns) = (1, UInt64(0))
+  /// When this wait began.
+  var since_ns: UInt64 = 0
   private(set) var expiry: (at_ns: UInt64, isDeadline: Bool) = (.max, false)
   /// Set if the call has ended while it waited.
   var failure: StatusError?
-  private(set) var isTooLarge = false
+  private var isTooLarge = false
 
   init(_ work: Work, _ call: WaitingCall, id: UInt32, pages: PageSpan? = nil) {
     (self.work, self.call, self.id, self.pages) = (work, call, id, pages)
   }
 
   func expire(at_ns: UInt64, deadline_ns: UInt64 = .max) { expiry = (min(at_ns, deadline_ns), deadline_ns <= at_ns) }
+
+  var hasWaitedBefore: Bool { call.past.diskWaits > 0 }
+
+  /// The call after this wait. One whose pages do not fit in memory has no waits left.
+  var resumedCall: WaitingCall {
+    var call = call
+    // A thread may still run a read that has failed.
+    call.past.diskWaits = failure == nil && isTooLarge ? DiskLimits.waitsPerRead : call.past.diskWaits + 1
+    return call
+  }
 
   var client: UInt32 { call.slot }
   var weight: Int { pages.map { min(1 + $0.count / 8, 4 * DiskLimits.threadWeight) } ?? DiskLimits.threadWeight }

@@ -3,13 +3,12 @@
 // Such a read fails on a guarded view, and waits here without a snapshot while a disk thread loads its pages. Its
 // frontend then serves it again from the start, with all checks except ReadIndex, which it has already passed.
 import NeedletailBackend
+import NeedletailMember
 import NeedletailServices
 import NeedletailTransport
 
 struct DiskWaits {
   var policy = DiskPolicy()
-  /// While a call is served again: how often it has waited.
-  var earlierWaits = 0
 
   private let server: KVServer
   private let metrics: ThreadMetrics
@@ -35,6 +34,13 @@ struct DiskWaits {
 
   @inline(__always) var isEmpty: Bool { queue.count == 0 && wakeBy_ns == .max }
 
+  /// Of the calls that wait here. A range's steps are not among them.
+  var connections: [WaitingCalls.Connection] {
+    (queue.all.filter { $0.failure == nil } + failed).filter { $0.step == nil }.map {
+      ($0.call.slot, $0.call.generation)
+    }
+  }
+
   // MARK: Checking
 
   @inline(never) mutating func updatePolicy(now_ns: UInt64) {
@@ -58,16 +64,9 @@ struct DiskWaits {
   /// What the last guarded read has lacked.
   var missing: PageSpan? { policy.checksRanges ? residency?.missing : nil }
 
-  /// A get mostly lacks only its leaf or its value, so its first waits need no lookup on a disk thread.
-  var missingOfGet: PageSpan? { earlierWaits < 2 ? missing : nil }
-
-  var mayWait: Bool { earlierWaits < DiskLimits.waitsPerRead }
-
   /// Call it before a call is served again, and with nil afterwards.
   mutating func setResumed(_ read: DiskRead?) {
-    // A thread may still run a read that has failed.
     let read = read?.failure == nil ? read : nil
-    earlierWaits = read.map { $0.isTooLarge ? DiskLimits.waitsPerRead : $0.waits } ?? 0
     residency?.noteLoad(of: policy.trustsLoads ? read?.pages : nil)
   }
 
@@ -75,15 +74,14 @@ struct DiskWaits {
 
   mutating func add(_ read: DiskRead, now_ns: UInt64, isMemoryShort: Bool) throws(StatusError) {
     policy.noteMiss()
-    guard earlierWaits > 0 || queue.hasRoom(for: read, isMemoryShort: isMemoryShort) else { throw .tooManyRequests }
-    read.waits = earlierWaits + 1
-    if earlierWaits == 0 { metrics.countDiskRead() }
+    guard read.hasWaitedBefore || queue.hasRoom(for: read, isMemoryShort: isMemoryShort) else { throw .tooManyRequests }
+    if !read.hasWaitedBefore { metrics.countDiskRead() }
     enqueue(read, now_ns: now_ns)
   }
 
   mutating func enqueue(_ read: DiskRead, now_ns: UInt64) {
     read.since_ns = now_ns
-    queue.add(read, isFirst: read.waits > 1)
+    queue.add(read, isFirst: read.hasWaitedBefore)
     lookBy_ns = min(lookBy_ns, max(read.expiry.at_ns, nextLook_ns))
     wakeBy_ns = min(wakeBy_ns, lookBy_ns)
   }

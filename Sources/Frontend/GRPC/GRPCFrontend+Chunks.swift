@@ -60,6 +60,11 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream
   ) {
     if case .range(let range) = entry.chunks, range.isWaiting || postpone(&calls, session, stream, range) { return }
+    defer {
+      if case .range(let range) = entry.chunks, stream.pointee.heldBytes > 0 || !session.connection.pointee.hasRoom {
+        range.wait(for: .send)
+      }
+    }
     while !entry.isFinished, stream.pointee.heldBytes == 0, stream.pointee.flags.isDisjoint(with: [.closed, .ending]) {
       guard session.connection.pointee.hasRoom else { return session.connection.pointee.pauseUntilDrained() }
       switch entry.chunks {
@@ -110,7 +115,7 @@ extension GRPCFrontend {
         guard range.isReady(&calls) else { return true }
       }
       guard session.begin(stream) else { return true }
-      let (size, isLast) = try writeChunk(session, stream, range)
+      let (size, isLast) = try writeChunk(&calls, session, stream, range)
       if isLast { endStream(&calls, session, stream, entry, nil) }
       return isLast || size > 0
     } catch {
@@ -121,8 +126,10 @@ extension GRPCFrontend {
 
   /// Writes straight to the output if the client's windows admit the chunk.
   private func writeChunk(
-    _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ range: ChunkedRange
+    _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ range: ChunkedRange
   ) throws(StatusError) -> ChunkedRange.Chunk {
+    range.beginWork()
+    defer { range.endWork(&calls) }
     let form = range.form
     var isLast = Result<Bool, StatusError>.success(false)
     func write(_ out: inout OutBuffer, _ cuts: UnsafeMutablePointer<FrameCuts>?) {

@@ -45,10 +45,8 @@ extension GRPCFrontend {
     let (flags, id) = (stream.pointee.flags, stream.pointee.id)
     if flags.contains(.served) { return true }
     let requiresLeader = flags.contains(.requiresLeader)
-    guard !flags.contains(.hasWaited),
-      calls.streamMustWait(session.connection, stream: id, requiresLeader: requiresLeader)
-    else { return false }
-    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader)
+    guard calls.streamMustWait(session.connection, stream: id, requiresLeader: requiresLeader) else { return false }
+    stream.pointee.pending = try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader)
     stream.pointee.flags.insert(.served)
     return true
   }
@@ -100,7 +98,7 @@ extension GRPCFrontend {
     // Cancelling makes the service respond, and the call is recorded when that response arrives.
     if let parked = entry.parked { return calls.server.cancel(parked) }
     if case .range(let range) = entry.chunks {
-      return calls.finish(range.call, code, responseBytes: range.size ?? 0, connection)
+      return range.count(&calls, code, responseBytes: range.size ?? 0)
     }
     entry.state.stopService(&calls)
     if entry.chunks != nil { letGo(&calls, entry) }

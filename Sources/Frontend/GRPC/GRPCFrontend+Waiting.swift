@@ -7,15 +7,15 @@ extension GRPCFrontend {
   /// Starts the stream's call, unless it started before a wait.
   @inline(__always)
   func start(_ calls: inout Calls, _ stream: HTTP2StreamPointer, _ rpc: RPC) {
-    guard stream.pointee.pendingSince_ns == 0 else { return }
-    stream.pointee.pendingSince_ns = calls.now_ns
+    guard stream.pointee.pending.isEmpty else { return }
+    stream.pointee.pending.since_ns = calls.now_ns
     calls.start(rpc, by: stream.pointee.flags.clientVersion)
   }
 
   /// The stream's pending call. From here on, the caller must finish it.
   @inline(__always)
   func takeCall(_ stream: HTTP2StreamPointer, _ rpc: RPC, requestBytes: Int = 0) -> Call {
-    let since_ns = exchange(&stream.pointee.pendingSince_ns, with: 0)
+    let since_ns = exchange(&stream.pointee.pending.since_ns, with: 0)
     let timeout_ms = Call.timeout_ms(from: since_ns, to: stream.pointee.deadline_ns)
     return Call(rpc, requestBytes: requestBytes, startedAt_ns: since_ns, timeout_ms: timeout_ms)
   }
@@ -26,7 +26,9 @@ extension GRPCFrontend {
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route) else { return }
     calls.disk.cancel(session.connection, id: stream.pointee.id)
     let sent = stream.pointee.flags.contains(.ending) ? StatusCode(rawValue: stream.pointee.code) : nil
+    let outer = calls.enter(stream.pointee.pending)
     calls.finish(takeCall(stream, rpc), sent ?? .cancelled, session.connection)
+    calls.leave(outer)
   }
 
   /// Queues the call for ReadIndex if it needs that, and returns whether it did.
@@ -35,30 +37,38 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ rpc: RPC,
     _ body: UnsafeRawBufferPointer
   ) throws(StatusError) -> Bool {
-    guard !stream.pointee.flags.contains(.hasWaited) else { return false }
     let requiresLeader = stream.pointee.flags.contains(.requiresLeader)
     if requiresLeader, calls.server.isLeaderless { throw StatusError.noLeader }
     let id = stream.pointee.id
     guard calls.mustWait(rpc, body, session.connection, stream: id) else { return false }
     let memory = CallMemory(state: stream, request: body.baseAddress)
-    try calls.wait(session.connection, stream: id, requiresLeader: requiresLeader || rpc == .health, memory)
+    stream.pointee.pending = try calls.wait(
+      session.connection, stream: id, requiresLeader: requiresLeader || rpc == .health, memory)
     return true
   }
 
   /// The router calls `settle` after it has resumed the session's calls.
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
-    _ failure: StatusError?
+    _ calls: inout Calls, _ connection: ConnectionPointer, stream id: UInt32, _ failure: StatusError?
   ) {
-    guard let session = session(connection), let stream = session.stream(call.stream) else { return }
+    guard let session = session(connection), let stream = session.stream(id) else { return }
     if let failure { return session.end(stream, failure.code.rawValue, failure.message) }
     stream.pointee.flags.remove(.served)
     if connection.pointee.hasRoom, session.mayServe { return serve(&calls, session, stream) }
     // Too many responses are unread, so requeue the call. That limit could not stop it earlier, because waiting calls
-    // produce no output. `.hasWaited` keeps it from waiting again.
+    // produce no output.
     _ = gets.take(stream)
-    stream.pointee.flags.insert(.hasWaited)
+    stream.pointee.pending = calls.past(awaiting: .send)
+    stream.pointee.flags.insert(.isPostponed)
     session.putBack(stream)
     if !connection.pointee.hasRoom { connection.pointee.pauseUntilDrained() }
+  }
+
+  @inline(never)
+  mutating func serveIfPostponed(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
+    guard stream.pointee.flags.remove(.isPostponed) != nil else { return }
+    let outer = calls.enter(stream.pointee.pending)
+    serve(&calls, session, stream)
+    calls.leave(outer)
   }
 }

@@ -125,7 +125,7 @@ struct GRPCFrontend: Frontend {
   /// Releases a closed stream, whichever side closed it.
   private mutating func forget(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     if _slowPath(stream.pointee.owner != nil) { disown(&calls, session, stream) }
-    if _slowPath(stream.pointee.pendingSince_ns != 0) { finishPending(&calls, session, stream) }
+    if _slowPath(!stream.pointee.pending.isEmpty) { finishPending(&calls, session, stream) }
     if _slowPath(stream.pointee.isAwaitingResponse) { stopReading(&calls, session, stream) }
     if _slowPath(stream.pointee.flags.contains(.isHTTP)) { markDueForHTTP(session) }
     session.release(stream)
@@ -145,8 +145,9 @@ struct GRPCFrontend: Frontend {
 
   mutating func serve(_ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer) {
     let found = gets.take(stream)
-    let flags = stream.pointee.flags
-    if _slowPath(!flags.isDisjoint(with: [.responded, .ending, .isHTTP])) { return }
+    if _slowPath(!stream.pointee.flags.isDisjoint(with: [.responded, .ending, .isHTTP, .isPostponed])) {
+      return serveIfPostponed(&calls, session, stream)
+    }
     guard let rpc = GRPCRoutes.rpc(stream.pointee.route), session.isServable(stream) else {
       return reject(session, stream)
     }
@@ -164,7 +165,7 @@ struct GRPCFrontend: Frontend {
       var call = takeCall(stream, rpc, requestBytes: body.count)
       call.body = body
       respond(&calls, session, stream, call, found)
-      if _fastPath(stream.pointee.pendingSince_ns == 0) { session.discardInput(stream) }
+      if _fastPath(stream.pointee.pending.isEmpty) { session.discardInput(stream) }
     } catch {
       session.end(stream, error.code.rawValue, error.message)
     }
@@ -177,7 +178,7 @@ struct GRPCFrontend: Frontend {
   ) throws(StatusError) -> UnsafeRawBufferPointer {
     let message = isCompressed ? try unpack(stream, message) : message
     // A request that has waited was counted when it arrived.
-    if stream.pointee.pendingSince_ns == 0 { http2.pointee.receivedBytes &+= message.count }
+    if stream.pointee.pending.isEmpty { http2.pointee.receivedBytes &+= message.count }
     return message
   }
 
@@ -254,9 +255,8 @@ struct GRPCFrontend: Frontend {
         session.dropMessage(start)
         if _slowPath(call.rpc.isPatient) { GRPCStream(parked: reply, call).own(stream) }
       case .notInMemory:
-        try calls.waitForDisk(call, connection, id: reply.stream)
+        stream.pointee.pending = try calls.waitForDisk(call, connection, id: reply.stream)
         session.dropMessage(start)
-        stream.pointee.pendingSince_ns = call.startedAt_ns
       case .chunked(let kind):
         session.dropMessage(start)
         at = nil
@@ -352,7 +352,7 @@ struct GRPCFrontend: Frontend {
     guard !session.hasHTTPStreams else { return false }
     var next = session.firstOpen
     while let stream = next {
-      guard stream.pointee.owner == nil, stream.pointee.pendingSince_ns == 0,
+      guard stream.pointee.owner == nil, stream.pointee.pending.isEmpty,
         GRPCRoutes.rpc(stream.pointee.route)?.isStream != true
       else { return false }
       next = session.open(after: stream)
@@ -377,7 +377,7 @@ struct GRPCFrontend: Frontend {
     while let stream = next {
       next = session.open(after: stream)
       if stream.pointee.owner != nil { disown(&calls, session, stream) }
-      if stream.pointee.pendingSince_ns != 0 { finishPending(&calls, session, stream) }
+      if !stream.pointee.pending.isEmpty { finishPending(&calls, session, stream) }
     }
     forgetClosed(&calls, session)
     session.close()

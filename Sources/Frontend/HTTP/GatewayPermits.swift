@@ -42,14 +42,17 @@ extension HTTPFrontend {
   /// Starts a call once enough of its request has arrived, or queues it for a permit.
   mutating func begin(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     calls.start(exchange.rpc)
-    exchange.isPending = true
+    exchange.pending = CallPast(since_ns: exchange.startedAt_ns)
+    // The request's body has taken so long.
+    exchange.pending.add(.send, until: calls.now_ns)
     guard let places = calls.context.http.places else { return serve(&calls, connection, exchange) }
     if queue.calls.isEmpty, let place = places.take() {
       exchange.place = place
       return serve(&calls, connection, exchange)
     }
     exchange.phase = .queued
-    connection.pointee.deferResponse()
+    exchange.pending.awaited = .queue
+    connection.pointee.beginWait()
     queue.calls.append(address(&calls, connection, exchange, requestBytes: 0))
     queue.lookBy_ns = min(queue.lookBy_ns, calls.now_ns + GatewayQueue.pause_ns)
   }
@@ -78,7 +81,7 @@ extension HTTPFrontend {
   /// Ends the wait for a permit, and resumes the input that was held back.
   func leaveQueue(_ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     exchange.phase = .waiting
-    connection.pointee.deferredResponses -= 1
+    connection.pointee.endWait()
     connection.pointee.release()
   }
 }

@@ -91,8 +91,8 @@ final class HTTPExchange {
   var responseOptions: HTTPResponseOptions
   var startedAt_ns: UInt64
   var phase = Phase.body
-  /// The call has started but has not reached its handler, so the end of the exchange finishes it.
-  var isPending = false
+  /// Not empty if the call has started but has not reached its handler. The end of the exchange then finishes it.
+  var pending = CallPast()
   var reader: HTTPBodyReader
   /// Body bytes that have been received but not parsed.
   var text = OutBuffer.fallible
@@ -135,8 +135,8 @@ final class HTTPExchange {
 
   /// The pending call. From here on, the caller must finish it.
   func takeCall(requestBytes: Int = 0) -> Call {
-    assert(isPending)
-    isPending = false
+    assert(!pending.isEmpty)
+    pending = CallPast()
     return Call(rpc, requestBytes: requestBytes, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms)
   }
 

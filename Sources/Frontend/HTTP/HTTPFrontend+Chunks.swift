@@ -9,13 +9,13 @@ extension HTTPFrontend {
   ) throws(StatusError) {
     let range = try calls.beginRange(call, kind, .pieces, connection, id: exchange.number)
     exchange.phase = .chunks(range)
-    guard !range.isWaiting else { return connection.pointee.deferResponse() }
+    guard !range.isWaiting else { return connection.pointee.beginWait() }
     beginStreaming(connection)
     advance(&calls, connection, exchange, range)
   }
 
   mutating func resume(_ range: ChunkedRange) {
-    range.connection.pointee.deferredResponses -= 1
+    range.connection.pointee.endWait()
     beginStreaming(range.connection)
     range.connection.pointee.pauseUntilDrained()
   }
@@ -98,7 +98,7 @@ extension HTTPFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ range: ChunkedRange,
     _ code: StatusCode
   ) {
-    if range.isWaiting { connection.pointee.deferredResponses -= 1 } else { connection.pointee.endStreaming() }
+    if range.isWaiting { connection.pointee.endWait() } else { connection.pointee.endStreaming() }
     release(connection, exchange)
     if code == .ok { endChunks(connection, exchange.responseOptions) }
     range.finished(&calls, code, responseBytes: range.bytesSent)

@@ -81,6 +81,8 @@ extension HTTPFrontend {
   // MARK: - Calls
 
   mutating func serve(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
+    let outer = calls.enter(exchange.pending)
+    defer { calls.leave(outer) }
     let lacksLeader = exchange.requiresLeader && calls.server.isLeaderless
     if let failure = deadlineFailure(exchange) ?? (lacksLeader ? .noLeader : nil) {
       return fail(&calls, connection, exchange, failure, closing: !exchange.reader.isComplete)
@@ -101,7 +103,7 @@ extension HTTPFrontend {
     if _slowPath(calls.readsWait), calls.mustWait(exchange.rpc, message.bytes, connection, stream: exchange.number) {
       return wait(&calls, connection, exchange)
     }
-    defer { if !exchange.isPending { exchange.text.free() } }
+    defer { if exchange.pending.isEmpty { exchange.text.free() } }
     var call = exchange.takeCall(requestBytes: message.count)
     call.body = message.bytes
     let mark = connection.pointee.output.count
@@ -118,8 +120,7 @@ extension HTTPFrontend {
       case .deferred: break
       case .notInMemory:
         connection.pointee.output.truncate(to: mark)
-        try calls.waitForDisk(call, connection, id: exchange.number)
-        exchange.isPending = true
+        exchange.pending = try calls.waitForDisk(call, connection, id: exchange.number)
       case .chunked(let kind):
         connection.pointee.output.truncate(to: mark)
         try beginRange(&calls, connection, exchange, call, kind)
@@ -135,7 +136,7 @@ extension HTTPFrontend {
   private mutating func wait(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange) {
     exchange.phase = .waiting
     do throws(StatusError) {
-      try calls.wait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
+      exchange.pending = try calls.wait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
     } catch {
       fail(&calls, connection, exchange, error, closing: !exchange.reader.isComplete)
     }
@@ -156,10 +157,8 @@ extension HTTPFrontend {
   }
 
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
-    _ failure: StatusError?
+    _ calls: inout Calls, _ connection: ConnectionPointer, stream number: UInt32, _ failure: StatusError?
   ) {
-    let number = call.stream
     if let page = HTTPConnection.of(connection)?.page, page.number == number {
       return resume(&calls, connection, page.request, failure)
     }
@@ -167,6 +166,7 @@ extension HTTPFrontend {
       return resume(&calls, connection, exchange, failure)
     }
     guard let exchange = HTTPConnection.of(connection)?.exchange, exchange.number == number else { return }
+    exchange.pending = calls.past
     if let failure { return fail(&calls, connection, exchange, failure, closing: !exchange.reader.isComplete) }
     // Resume reading, because the rest of the stream's body may have been held back during the wait.
     if exchange.route.style == .stream { connection.pointee.release() }
@@ -238,11 +238,21 @@ extension HTTPFrontend {
   mutating func fail(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ error: StatusError, closing: Bool
   ) {
-    if exchange.isPending { calls.finish(exchange.takeCall(), error.code, connection) }
+    finishPending(&calls, connection, exchange, error.code)
     var responseOptions = exchange.responseOptions
     if closing { responseOptions.keepsAlive = false }
     release(connection, exchange)
     respond(connection, responseOptions, error)
+  }
+
+  /// Finishes the exchange's call, if it has not reached its handler.
+  func finishPending(
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ code: StatusCode
+  ) {
+    guard !exchange.pending.isEmpty else { return }
+    let outer = calls.enter(exchange.pending)
+    calls.finish(exchange.takeCall(), code, connection)
+    calls.leave(outer)
   }
 
   /// The error body has the three fields of etcd 3.4 and 3.5. etcd 3.6 has `code`, `message` and `details`.

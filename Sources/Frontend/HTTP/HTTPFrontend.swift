@@ -198,7 +198,7 @@ struct HTTPFrontend: Frontend {
     let state = HTTPConnection.removed(from: connection)
     if let exchange = state?.v2 { closed(&calls, exchange) }
     guard let exchange = state?.exchange else { return }
-    if exchange.isPending { calls.finish(exchange.takeCall(), .cancelled, connection) }
+    finishPending(&calls, connection, exchange, .cancelled)
     exchange.text.free()
     clearDeadline(exchange)
     switch exchange.phase {

@@ -59,7 +59,7 @@ extension NativeFrontend {
     let form: RangeStream.Form = call.rpc == .rangeStream ? .pieces : .measured
     let range = try calls.beginRange(call, kind, form, connection, id: stream)
     // The connection's later requests are served while the range waits.
-    guard !range.isWaiting else { return connection.pointee.deferResponse() }
+    guard !range.isWaiting else { return connection.pointee.beginWait() }
     advance(&calls, beginResponse(range), connection)
   }
 
@@ -72,7 +72,7 @@ extension NativeFrontend {
   }
 
   mutating func resume(_ range: ChunkedRange) {
-    range.connection.pointee.deferredResponses -= 1
+    range.connection.pointee.endWait()
     beginResponse(range)
     range.connection.pointee.pauseUntilDrained()
   }
@@ -95,7 +95,7 @@ extension NativeFrontend {
   mutating func abort(_ calls: inout Calls, _ range: ChunkedRange, _ error: StatusError) {
     let connection = range.connection
     if range.isWaiting {
-      connection.pointee.deferredResponses -= 1
+      connection.pointee.endWait()
       sendError(error, connection, range.call.rpc.methodNumber, stream: range.id)
       range.finished(&calls, error.code, responseBytes: 0)
     } else if let response = chunkedResponses[connection.pointee.slot] {

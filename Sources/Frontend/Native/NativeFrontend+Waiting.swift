@@ -41,23 +41,23 @@ extension NativeFrontend {
     _ calls: inout Calls, _ connection: ConnectionPointer, _ frames: UnsafeRawBufferPointer, count: Int,
     _ header: FrameHeader
   ) {
-    assert(resumedSince_ns == 0)
+    assert(calls.past.isEmpty)
     if let rpc = RPC(method: header.rawMethod) { calls.start(rpc) }
     for _ in 1..<count { calls.start(.range) }
     do throws(StatusError) { try calls.wait(connection, frames, count: count, wait_ms: header.status) } catch {
-      fail(&calls, frames, since_ns: calls.now_ns, error, connection)
+      fail(&calls, frames, error, connection)
     }
   }
 
   /// Finishes waiting calls with an error. Without a connection, no responses are sent.
   func fail(
-    _ calls: inout Calls, _ frames: UnsafeRawBufferPointer, since_ns: UInt64, _ error: StatusError,
+    _ calls: inout Calls, _ frames: UnsafeRawBufferPointer, _ error: StatusError,
     _ connection: ConnectionPointer?
   ) {
     var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
     while let frame = try? parser.next(), let rpc = RPC(method: frame.header.rawMethod) {
       if let connection { sendError(error, connection, frame.header.rawMethod, stream: frame.header.stream) }
-      calls.finish(Call(rpc, frame, startedAt_ns: since_ns), error.code, connection)
+      calls.finish(Call(rpc, frame, startedAt_ns: calls.arrival_ns), error.code, connection)
     }
   }
 
@@ -68,22 +68,20 @@ extension NativeFrontend {
 
   /// Serves frames whose wait has ended, or fails them.
   mutating func resume(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ call: WaitingCall, frames: UnsafeRawBufferPointer,
-    _ failure: StatusError?
+    _ calls: inout Calls, _ connection: ConnectionPointer, stream: UInt32, frames: UnsafeRawBufferPointer,
+    token: [UInt8]?, _ failure: StatusError?
   ) {
-    guard call.stream != Self.credentialWait else { return connection.pointee.release() }
-    if let failure { return fail(&calls, frames, since_ns: call.since_ns, failure, connection) }
-    resumedSince_ns = call.since_ns
-    defer { resumedSince_ns = 0 }
-    NativeStreams.using(call.token, on: connection) {
+    guard stream != Self.credentialWait else { return connection.pointee.release() }
+    if let failure { return fail(&calls, frames, failure, connection) }
+    NativeStreams.using(token, on: connection) {
       // Postpone the frames while a chunked response is being sent, because their responses cannot interrupt it.
       let served = connection.pointee.isProducing ? 0 : receive(&calls, connection, frames)
       guard served < frames.count else { return }
       let rest = UnsafeRawBufferPointer(rebasing: frames[served...])
       if connection.pointee.isFinishing, !connection.pointee.isProducing {
-        fail(&calls, rest, since_ns: call.since_ns, .cancelled, nil)
+        fail(&calls, rest, .cancelled, nil)
       } else {
-        calls.postpone(connection, rest, since_ns: call.since_ns)
+        calls.postpone(connection, rest)
       }
     }
   }

@@ -13,8 +13,6 @@ struct NativeFrontend: Frontend {
   /// Gets of several connections that were looked up ahead of their turn.
   private var expected = GetGroup<GetFrame>()
   let bodyLimit: Int
-  /// While frames that have waited are served: when their calls started. Otherwise 0.
-  var resumedSince_ns: UInt64 = 0
 
   init(_ context: FrontendContext) {
     bodyLimit = max(FrameLimits.requestBodyBytes, context.requestBytesMax + 512 << 10)
@@ -137,9 +135,9 @@ struct NativeFrontend: Frontend {
   ) {
     guard let rpc = RPC(method: frame.header.rawMethod) else { return serveControlFrame(&calls, connection, frame) }
     // Only unary calls wait, so a resumed frame belongs to no stream.
-    if _slowPath(rpc.isStream), resumedSince_ns == 0, serveStream(&calls, connection, frame, rpc) { return }
-    if _fastPath(resumedSince_ns == 0) { calls.start(rpc) }
-    let call = Call(rpc, frame, startedAt_ns: arrival_ns(&calls))
+    if _slowPath(rpc.isStream), calls.past.isEmpty, serveStream(&calls, connection, frame, rpc) { return }
+    if _fastPath(calls.past.isEmpty) { calls.start(rpc) }
+    let call = Call(rpc, frame, startedAt_ns: calls.arrival_ns)
     let mark = connection.pointee.output.count
     do throws(StatusError) {
       try calls.admit(call)
@@ -164,9 +162,6 @@ struct NativeFrontend: Frontend {
       fail(&calls, connection, call, frame.header, error)
     }
   }
-
-  @inline(__always)
-  private func arrival_ns(_ calls: inout Calls) -> UInt64 { resumedSince_ns == 0 ? calls.now_ns : resumedSince_ns }
 
   /// False if the value has to be copied; nothing has been appended then.
   @inline(never)
@@ -283,7 +278,7 @@ struct NativeFrontend: Frontend {
 
   @inline(__always)
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ header: FrameHeader) -> ReplyAddress {
-    let arrival_ns = arrival_ns(&calls)
+    let arrival_ns = calls.arrival_ns
     return calls.address(
       connection, method: header.rawMethod, stream: header.stream, requestBytes: header.length, startedAt_ns: arrival_ns
     )

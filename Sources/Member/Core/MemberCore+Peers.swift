@@ -22,7 +22,7 @@ extension MemberCore {
         snapshots.receive(response, now_ns: now_ns, &effects)
       case .response(let response): forwarding.receive(response, on: connection, membership.table, &effects)
       case .readQuery(let round): receive(readQuery: round, on: connection, &effects)
-      case .readResponse(let response, let peer): receive(response, from: peer)
+      case .readResponse(let response, let peer): receive(response, from: peer, &effects)
       case .leaseOffer(let offer, let peer): receive(offer, from: peer, on: connection, &effects)
       case .leaseReply(let reply, let peer): receive(reply, from: peer)
       case .met(let peer):

@@ -6,9 +6,9 @@ extension MemberCore {
 
   /// Grants all closed tickets if they need no round, and returns whether they do not.
   @discardableResult
-  mutating func grantWithoutRound() -> Bool {
+  mutating func grantWithoutRound(_ effects: inout Effects) -> Bool {
     guard let floor = floorForTickets(), store.applied >= floor else { return false }
-    reads.grantAll()
+    reads.grantAll(now_ns: now_ns, &effects)
     return true
   }
 
@@ -66,13 +66,13 @@ extension MemberCore {
     effects.send(.readResponse(response), on: connection)
   }
 
-  mutating func receive(_ response: ReadResponse, from member: NodeID) {
+  mutating func receive(_ response: ReadResponse, from member: NodeID, _ effects: inout Effects) {
     let node = node
     guard
       let (round, index) = directReads.take(
         response, from: member, term: node.standing.term, ownVoters: node.readStanding.voters.incoming)
     else { return }
-    reads.confirm(round: round, index: index)
+    reads.confirm(round: round, index: index, now_ns: now_ns, &effects)
   }
 
   /// Whether the request itself confirms this member's leadership, as a follower's ReadIndex request does. Its sender

@@ -27,7 +27,7 @@ extension MemberCore {
     let output = node.takeOutput()
     if let output {
       for record in output.logs { effects.append(.log(record)) }
-      for read in output.reads { reads.confirm(read) }
+      for read in output.reads { reads.confirm(read, now_ns: now_ns, &effects) }
     }
     updateState(&effects)
     if heldLease.isEnabled { followLeader() }
@@ -41,6 +41,7 @@ extension MemberCore {
     if let offers { send(offers, &effects) }
     if reads.granted.ticket > grantedTicket {
       grantedTicket = reads.granted.ticket
+      effects.append(.record(.readsGranted(ticket: grantedTicket, at_ns: now_ns)))
       effects.append(.grantReads(ticket: grantedTicket))
     }
     maintainLeases(&effects)
@@ -70,7 +71,7 @@ extension MemberCore {
     {
       if proposals.submit(to: node, now_ns: now_ns, &effects) { needsTurn = true }
     }
-    if !grantWithoutRound() { beginReadRound(&effects) }
+    if !grantWithoutRound(&effects) { beginReadRound(&effects) }
     if leadership.isResigning { leadership.resign(node, to: successor(), now_ns: now_ns, &effects) }
   }
 
@@ -116,9 +117,9 @@ extension MemberCore {
       needsTurn = true
     }
     // Grant no reads during an install. Until the new store is durable, reactors may have to reject them.
-    let hasConfirmedRead = !node.isInstalling && reads.grant(applied: store.applied)
+    let hasConfirmedRead = !node.isInstalling && reads.grant(applied: store.applied, now_ns: now_ns, &effects)
     lifecycle.update(node, isLeading: isLeading, hasConfirmedRead: hasConfirmedRead, &effects)
-    if !reads.isIdle { grantWithoutRound() }
+    if !reads.isIdle { grantWithoutRound(&effects) }
   }
 
   mutating func view() -> MemberView {

@@ -70,6 +70,13 @@ package enum Measurement {
   case readRound(isRetry: Bool)
   /// The leader changed during a round, or the round was abandoned.
   case readRoundFailed
+  /// A round's wait for its confirmation has ended, for whatever reason.
+  case readIndexWait(ns: UInt64)
+  /// The tickets up to this one wait only for their index to be applied.
+  case readsConfirmed(ticket: UInt64, at_ns: UInt64)
+  case readsGranted(ticket: UInt64, at_ns: UInt64)
+  /// A confirmed round's wait for its index has ended.
+  case readApplyWait(ns: UInt64)
   /// A member's read lease has expired while a write waited for it.
   case readLeaseExpired
   /// The time for which holders of read leases have delayed a commit.

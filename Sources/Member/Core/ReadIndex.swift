@@ -43,7 +43,7 @@ struct ReadIndex {
   /// Earlier attempts, oldest first.
   private var retried: [Round] = []
   /// Each may be granted once its index is applied.
-  private var confirmed: [(grant: Grant, index: UInt64)] = []
+  private var confirmed: [(grant: Grant, index: UInt64, at_ns: UInt64)] = []
   private var lastLeader = (id: Node.none, term: UInt64(0))
   private(set) var granted = Grant()
   /// When the last confirmed round began.
@@ -96,7 +96,8 @@ struct ReadIndex {
       inFlight = []
       if hasLostLeader || now_ns >= wantedUntil_ns { effects.append(.record(.readRoundFailed)) }
       if now_ns >= wantedUntil_ns {
-        (isWanted, retried) = (false, [])
+        Self.end(&retried, through: .max, now_ns: now_ns, &effects)
+        isWanted = false
         return nil
       }
     }
@@ -112,7 +113,7 @@ struct ReadIndex {
     withUnsafeBytes(of: (incarnation.littleEndian, round.littleEndian)) { [UInt8]($0) }
   }
 
-  mutating func confirm(_ read: ReadState) {
+  mutating func confirm(_ read: ReadState, now_ns: UInt64, _ effects: inout Effects) {
     guard read.context.count == 16 else { return }
     let (origin, number) = read.context.withUnsafeBytes {
       (
@@ -120,33 +121,52 @@ struct ReadIndex {
         UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
       )
     }
-    if origin == incarnation || mutant(.readsOfFormerLife) { confirm(round: number, index: read.index) }
+    guard origin == incarnation || mutant(.readsOfFormerLife) else { return }
+    confirm(round: number, index: read.index, now_ns: now_ns, &effects)
   }
 
-  mutating func confirm(round number: UInt64, index: UInt64) {
+  mutating func confirm(round number: UInt64, index: UInt64, now_ns: UInt64, _ effects: inout Effects) {
     func isConfirmed(_ round: Round) -> Bool { round.grant.round <= number }
     guard let round = inFlight.last(where: isConfirmed) ?? retried.last(where: isConfirmed) else { return }
     var grant = round.grant
     confirmedSince_ns = round.begun_ns
     // The confirmed round began after all earlier rounds, so it confirms them too.
-    inFlight.removeAll(where: isConfirmed)
-    if !retried.isEmpty { retried.removeAll(where: isConfirmed) }
+    Self.end(&inFlight, through: number, now_ns: now_ns, &effects)
+    Self.end(&retried, through: number, now_ns: now_ns, &effects)
+    effects.append(.record(.readsConfirmed(ticket: grant.ticket, at_ns: now_ns)))
     if mutant(.grantsLaterTickets) { grant.ticket += 1 }
-    confirmed.append((grant, index))
+    confirmed.append((grant, index, now_ns))
+  }
+
+  private static func end(_ rounds: inout [Round], through number: UInt64, now_ns: UInt64, _ effects: inout Effects) {
+    var count = 0
+    while count < rounds.count, rounds[count].grant.round <= number {
+      effects.append(.record(.readIndexWait(ns: now_ns - rounds[count].begun_ns)))
+      count += 1
+    }
+    if count > 0 { rounds.removeFirst(count) }
   }
 
   /// Advances `granted` for the applied index. Returns false if it did not advance.
-  mutating func grant(applied: UInt64) -> Bool {
+  mutating func grant(applied: UInt64, now_ns: UInt64, _ effects: inout Effects) -> Bool {
     guard let place = confirmed.lastIndex(where: { $0.index <= applied }) else { return false }
     granted = confirmed[place].grant
-    confirmed.removeFirst(place + 1)
+    removeConfirmed(place + 1, now_ns: now_ns, &effects)
     return true
   }
 
+  private mutating func removeConfirmed(_ count: Int, now_ns: UInt64, _ effects: inout Effects) {
+    for i in 0..<count { effects.append(.record(.readApplyWait(ns: now_ns - confirmed[i].at_ns))) }
+    if count > 0 { confirmed.removeFirst(count) }
+  }
+
   /// Grants all tickets and rounds. For the only voter and the holder of a lease, which need no confirmation.
-  mutating func grantAll() {
+  mutating func grantAll(now_ns: UInt64, _ effects: inout Effects) {
     guard !isIdle else { return }
-    (isWanted, inFlight, retried, confirmed) = (false, [], [], [])
+    Self.end(&inFlight, through: .max, now_ns: now_ns, &effects)
+    Self.end(&retried, through: .max, now_ns: now_ns, &effects)
+    removeConfirmed(confirmed.count, now_ns: now_ns, &effects)
+    isWanted = false
     last.round += 1
     granted = last
   }

@@ -61,6 +61,8 @@ package final class NodeStatus: Sendable {
   package let healthFailures = Atomic<UInt64>(0)
   package let healthChecks = HealthBoard()
   package let failedReadRounds = Atomic<UInt64>(0)
+  package let readIndexWaits = LatencyHistogram(.roundTrip)
+  package let readApplyWaits = LatencyHistogram(.roundTrip)
   /// Only a leader counts these.
   package let readLeaseHolders = Atomic<Int>(0)
   package let expiredReadLeases = Atomic<UInt64>(0)
@@ -159,6 +161,10 @@ package final class NodeStatus: Sendable {
       reads.rounds.wrappingAdd(1, ordering: .relaxed)
       if isRetry { reads.repeatedRounds.wrappingAdd(1, ordering: .relaxed) }
     case .readRoundFailed: failedReadRounds.wrappingAdd(1, ordering: .relaxed)
+    case .readIndexWait(let ns): readIndexWaits.record(ns, times: 1)
+    case .readsConfirmed(let ticket, let at_ns): reads.confirmations.add(ticket, at_ns: at_ns)
+    case .readsGranted(let ticket, let at_ns): reads.grants.add(ticket, at_ns: at_ns)
+    case .readApplyWait(let ns): readApplyWaits.record(ns, times: 1)
     case .readLeaseExpired: expiredReadLeases.wrappingAdd(1, ordering: .relaxed)
     case .commitDelay(let ns): commitDelays.record(ns, times: 1)
     case .leaseRenewed: renewedLeases.wrappingAdd(1, ordering: .relaxed)
@@ -190,6 +196,8 @@ package final class NodeStatus: Sendable {
 
   deinit {
     logWrites.free()
+    readIndexWaits.free()
+    readApplyWaits.free()
     commitDelays.free()
     commits.free()
     applies.free()

@@ -6,6 +6,7 @@
 // applied locally, that ticket and all earlier ones are granted.
 //
 // Threads other than reactors register a closure, which the consensus thread calls.
+import NeedletailMessages
 import NeedletailThreads
 import Synchronization
 
@@ -36,6 +37,8 @@ package final class ReadGate: Sendable {
   /// The number of ReadIndex requests, and of the retries among them.
   package let rounds = Atomic<UInt64>(0)
   package let repeatedRounds = Atomic<UInt64>(0)
+  let confirmations = TicketTimes()
+  let grants = TicketTimes()
   private let others = Guarded<[Waiter]>([])
   private let hasOthers = Atomic(false)
 
@@ -94,6 +97,17 @@ package final class ReadGate: Sendable {
 
   /// Reads with tickets up to this one may be served from any snapshot that is pinned after this load.
   package var grantedTicket: UInt64 { granted.load(ordering: .acquiring) }
+
+  /// Adds the time of the call's last wait, which has ended by `now_ns`.
+  package func endWait(of past: inout CallPast, now_ns: UInt64) {
+    guard let wait = past.awaited.take() else { return }
+    guard case .quorum = wait else { return past.add(wait, until: now_ns) }
+    // A lease grants a ticket without a confirmation.
+    let granted_ns = min(grants.time_ns(of: past.ticket) ?? now_ns, now_ns)
+    past.add(.quorum, until: min(confirmations.time_ns(of: past.ticket) ?? granted_ns, granted_ns))
+    past.add(.apply, until: granted_ns)
+    past.add(.queue, until: now_ns)
+  }
 
   // MARK: Other threads
 

@@ -121,6 +121,7 @@ package final class ReplicaRunner {
     switch effect {
     case .respond(let request, let result): respond(to: request, result)
     case .grantReads(let ticket): host.grantReads(ticket: ticket)
+    case .record(let measurement): status.record(measurement)
     case .apply(let entries):
       let list = ProposalList(entries)
       status.addPending(count: list.count, bytes: list.byteCount)

@@ -14,16 +14,13 @@ package struct WaitingCall {
   package let stream: UInt32
   /// The client requires a leader: without one, the call fails instead of waiting.
   let requiresLeader: Bool
-  /// How often a postponed call has waited for the disk.
-  package var diskWaits: UInt8 = 0
   /// The deadline, after which the call times out.
   var until_ns: UInt64
   /// The range of the frames in the batch's bytes.
   var start: Int
   var end: Int
   package var memory = CallMemory()
-  /// When the frames arrived.
-  package var since_ns: UInt64 = 0
+  package var past: CallPast
   /// The token that the connection had when the frames arrived, if it matters. A later Credential frame must not apply to them.
   package var token: [UInt8]?
 }
@@ -99,25 +96,29 @@ package struct WaitingCalls {
 
   @usableFromInline func nextLook_ns(_ now_ns: UInt64) -> UInt64 { postponed.isEmpty ? lookBy_ns : now_ns + 1_000_000 }
 
+  package var connections: [Connection] {
+    (closed + postponed + [open]).flatMap(\.calls).map { ($0.slot, $0.generation) }
+  }
+
   package func free() { for var batch in closed + postponed + spare + [open] { batch.free() } }
 
   // MARK: Adding
 
   package mutating func add(
-    _ connection: Connection, stream: UInt32, requiresLeader: Bool, until_ns: UInt64, ticket: UInt64,
+    _ connection: Connection, stream: UInt32, requiresLeader: Bool, _ past: CallPast, until_ns: UInt64,
     _ memory: CallMemory
   ) throws(StatusError) {
-    try begin(ticket, until_ns)
+    try begin(past.ticket, until_ns)
     append(
-      connection, stream: stream, requiresLeader: requiresLeader, until_ns: until_ns, end: open.bytes.count, memory)
+      connection, stream: stream, requiresLeader: requiresLeader, past, until_ns: until_ns, end: open.bytes.count,
+      memory)
   }
 
   /// Returns false if the frame was merged into the previous call.
   package mutating func add(
-    _ connection: Connection, _ frame: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64, until_ns: UInt64,
-    ticket: UInt64
+    _ connection: Connection, _ frame: UnsafeRawBufferPointer, token: [UInt8]?, _ past: CallPast, until_ns: UInt64
   ) throws(StatusError) -> Bool {
-    try begin(ticket, until_ns)
+    try begin(past.ticket, until_ns)
     let start = open.bytes.count
     open.bytes.append(frame)
     byteCount += frame.count
@@ -126,16 +127,15 @@ package struct WaitingCalls {
     if last >= 0, open.calls[last].slot == connection.slot,
       open.calls[last].generation == connection.generation, open.calls[last].stream == 0,
       open.calls[last].end == start, open.calls[last].token == token,
-      since_ns &- open.calls[last].since_ns <= WaitingCalls.merge_ns,
+      past.since_ns &- open.calls[last].past.since_ns <= WaitingCalls.merge_ns,
       max(open.calls[last].until_ns, until_ns) - min(open.calls[last].until_ns, until_ns) <= WaitingCalls.merge_ns
     {
       open.calls[last].end = open.bytes.count
       open.calls[last].until_ns = min(open.calls[last].until_ns, until_ns)
       return false
     }
-    append(connection, stream: 0, requiresLeader: false, until_ns: until_ns, end: start)
+    append(connection, stream: 0, requiresLeader: false, past, until_ns: until_ns, end: start)
     open.calls[last + 1].end = open.bytes.count
-    open.calls[last + 1].since_ns = since_ns
     open.calls[last + 1].token = token
     return true
   }
@@ -153,28 +153,24 @@ package struct WaitingCalls {
   }
 
   private mutating func append(
-    _ connection: Connection, stream: UInt32, requiresLeader: Bool, until_ns: UInt64, end: Int,
+    _ connection: Connection, stream: UInt32, requiresLeader: Bool, _ past: CallPast, until_ns: UInt64, end: Int,
     _ memory: CallMemory = CallMemory()
   ) {
     open.calls.append(
       WaitingCall(
         slot: connection.slot, generation: connection.generation, stream: stream,
-        requiresLeader: requiresLeader, until_ns: until_ns, start: end, end: end, memory: memory))
+        requiresLeader: requiresLeader, until_ns: until_ns, start: end, end: end, memory: memory, past: past))
     count += 1
   }
 
   /// Queues granted frames that cannot be served yet.
   package mutating func postpone(
-    _ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?, since_ns: UInt64, diskWaits: Int = 0
+    _ connection: Connection, _ frames: UnsafeRawBufferPointer, token: [UInt8]?, _ past: CallPast
   ) {
     var batch = WaitingBatch()
     batch.bytes.append(frames)
-    batch.calls = [
-      WaitingCall(
-        slot: connection.slot, generation: connection.generation, stream: 0, requiresLeader: false,
-        until_ns: .max, start: 0, end: frames.count, since_ns: since_ns, token: token)
-    ]
-    batch.calls[0].diskWaits = UInt8(clamping: diskWaits)
+    batch.calls = [WaitingCall(connection, stream: 0, past, token: token)]
+    batch.calls[0].end = frames.count
     postponed.append(batch)
     count += 1
     byteCount += frames.count
@@ -278,16 +274,16 @@ package struct WaitingCalls {
 
 extension WaitingCall {
   /// A call that waits elsewhere.
-  package init(_ connection: WaitingCalls.Connection, stream: UInt32, since_ns: UInt64 = 0, token: [UInt8]? = nil) {
+  package init(_ connection: WaitingCalls.Connection, stream: UInt32, _ past: CallPast, token: [UInt8]? = nil) {
     self.init(
       slot: connection.slot, generation: connection.generation, stream: stream, requiresLeader: false, until_ns: .max,
-      start: 0, end: 0, since_ns: since_ns, token: token)
+      start: 0, end: 0, past: past, token: token)
   }
 
   /// A copy of the call whose frames start at offset 0.
   fileprivate var moved: WaitingCall {
     WaitingCall(
       slot: slot, generation: generation, stream: stream, requiresLeader: requiresLeader, until_ns: until_ns, start: 0,
-      end: end - start, since_ns: since_ns)
+      end: end - start, past: past)
   }
 }

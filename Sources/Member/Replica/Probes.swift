@@ -11,6 +11,7 @@ struct Probes {
     let floor: UInt64
     var revision: UInt64 = 0
     var term: UInt64 = 0
+    var succeeded_ns: UInt64 = 0
   }
 
   private static let inFlightMax = 8
@@ -82,7 +83,13 @@ struct Probes {
 
   mutating func take(_ call: UpstreamCall) -> Probe? { inFlight.remove { $0.call == call }.first }
 
-  mutating func succeeded(_ probe: Probe, now_ns: UInt64) {
+  mutating func succeeded(_ probe: Probe, now_ns: UInt64, _ effects: inout ReplicaEffects) {
+    var probe = probe
+    probe.succeeded_ns = now_ns
+    if probe.ticket > grantedTicket {
+      effects.append(.record(.readIndexWait(ns: now_ns - probe.sent_ns)))
+      effects.append(.record(.readsConfirmed(ticket: probe.ticket, at_ns: now_ns)))
+    }
     (confirmed, failingSince_ns, roundTrip_ns) = (max(confirmed, probe.revision), nil, now_ns - probe.sent_ns)
     succeeded_ns = now_ns
     // During a long base copy, a later probe stands in for an earlier one.
@@ -123,9 +130,14 @@ struct Probes {
 
   /// Removes the probes whose revisions are published. Returns the last of them, and its ticket if that is not granted
   /// yet.
-  mutating func takePublished(through revision: UInt64) -> (last: Probe, ticket: UInt64?)? {
-    guard let last = unpublished.remove(where: { $0.revision <= revision }).max(by: { $0.call.number < $1.call.number })
-    else { return nil }
+  mutating func takePublished(through revision: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects)
+    -> (last: Probe, ticket: UInt64?)?
+  {
+    let published = unpublished.remove { $0.revision <= revision }
+    for probe in published where probe.ticket > grantedTicket {
+      effects.append(.record(.readApplyWait(ns: now_ns - probe.succeeded_ns)))
+    }
+    guard let last = published.max(by: { $0.call.number < $1.call.number }) else { return nil }
     defer { grantedTicket = max(grantedTicket, last.ticket) }
     return (last, last.ticket > grantedTicket ? last.ticket : nil)
   }

@@ -86,7 +86,7 @@ extension ReplicaCore {
     if followsOutage(header), replication.compareAgain(&effects) { probes.want() }
     // etcd's followers forward a renewal to the leader, and keep waiting for a frozen one after the election.
     if header.memberID == view.leader, header.raftTerm > view.term { forwarded.recallAllButWrites(&effects) }
-    probes.succeeded(probe, now_ns: now_ns)
+    probes.succeeded(probe, now_ns: now_ns, &effects)
     (probed_ns, isDenied) = (now_ns, false)
     (view.term, view.leader) = (header.raftTerm, header.memberID)
     if !record.isAccepted { acceptance = (acceptance?.revision ?? probe.revision, false) }

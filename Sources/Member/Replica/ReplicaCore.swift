@@ -210,7 +210,8 @@ package struct ReplicaCore {
       let hasCaughtUp = !replication.needsCopy && probes.hasResult(through: through)
       hasBegunServing = hasCaughtUp || now_ns >= probed_ns + ReplicaTime.startup
     }
-    let probe = hasBegunServing && replication.isCompared ? probes.takePublished(through: through) : nil
+    let probe =
+      hasBegunServing && replication.isCompared ? probes.takePublished(through: through, now_ns: now_ns, &effects) : nil
     if let last = probe?.last, last.sent_ns >= view.confirmed_ns {
       (view.confirmed_ns, view.isConfirmed) = (last.sent_ns, true)
       if last.term != view.appliedTerm { (view.appliedTerm, view.appliedTermSince) = (last.term, last.revision) }
@@ -222,7 +223,10 @@ package struct ReplicaCore {
     (view.isConnected, view.copies) = (link?.phase == .open, replication.copies)
     if view != published { effects.append(.publish(view)) }
     published = view
-    if let ticket = probe?.ticket { effects.append(.grantReads(ticket: ticket)) }
+    if let ticket = probe?.ticket {
+      effects.append(.record(.readsGranted(ticket: ticket, at_ns: now_ns)))
+      effects.append(.grantReads(ticket: ticket))
+    }
     if mutant(.replicaRespondsAtOnce) { position.applied = .max }
     if !replication.needsCopy { forwarded.release(at: position, &effects) }
   }

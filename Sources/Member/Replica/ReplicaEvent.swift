@@ -106,6 +106,7 @@ package enum ReplicaEffect {
   case respond(ForwardedRequest, Result<[UInt8], StatusError>)
   case grantReads(ticket: UInt64)
   case publish(ReplicaView)
+  case record(Measurement)
   case log(LogRecord)
   case exit
 }

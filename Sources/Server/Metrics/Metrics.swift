@@ -114,6 +114,13 @@ extension Metric {
     Metric("needletail_read_rounds_total", .counter, "ReadIndex requests, one per batch of reads.") {
       $0.node.reads.rounds.now
     },
+    Metric(
+      "needletail_read_index_duration_seconds", .histogram, "Time from a ReadIndex request to its confirmation.",
+      value: { .latencies(LatencySum($0.node.readIndexWaits)) }),
+    Metric(
+      "needletail_read_apply_wait_duration_seconds", .histogram,
+      "Time from a ReadIndex confirmation until this member has applied its index.",
+      value: { .latencies(LatencySum($0.node.readApplyWaits)) }),
     Metric("needletail_read_lease_held", .gauge, "1 while this member has a read lease.") {
       $0.node.reads.holdsLease(boot_ns: bootNanoseconds()) && !$0.node.isSoleVoter.load(ordering: .relaxed) ? 1 : 0
     },

@@ -88,7 +88,7 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
     case .save(let record): do { try files.save(record) } catch { context.latch.fail("\(error)") }
     case .log(let record): context.logger.log(record)
     case .exit: hasExited = true
-    case .apply, .respond, .grantReads, .publish: assertionFailure("the runner performs this effect")
+    case .apply, .respond, .grantReads, .publish, .record: assertionFailure("the runner performs this effect")
     }
   }
 

@@ -39,8 +39,8 @@ package struct HTTP2StreamFlags: OptionSet, Sendable {
   @inlinable package static var served: Self { Self(rawValue: 1 << 14) }
   /// The `hasleader` metadata: the call is to fail if the member has no leader.
   @inlinable package static var requiresLeader: Self { Self(rawValue: 1 << 15) }
-  /// The call has waited for the leader or the disk, and does not wait again.
-  @inlinable package static var hasWaited: Self { Self(rawValue: 1 << 16) }
+  /// The call's wait has ended, but it was put back in the ready queue because the client has unread responses.
+  @inlinable package static var isPostponed: Self { Self(rawValue: 1 << 16) }
   /// A request for an HTTP endpoint or the JSON gateway. Its DATA frames hold a body, not gRPC messages.
   @inlinable package static var isHTTP: Self { Self(rawValue: 1 << 17) }
   /// The stream's next request message is large, and waits for the server to grant it a receive window.
@@ -69,8 +69,8 @@ package struct HTTP2Stream {
   /// The call's deadline and the time of the last activity, on the reactor's clock.
   package var deadline_ns: UInt64 = 0
   package var active_ms: UInt64 = 0
-  /// For the frontend: the arrival of a call that has started but has not reached its handler. Otherwise 0.
-  package var pendingSince_ns: UInt64 = 0
+  /// For the frontend: a call that has started but has not reached its handler. Otherwise empty.
+  package var pending = CallPast()
   /// The frontend's state for a long-lived stream.
   package var owner: UnsafeMutableRawPointer?
 

@@ -362,7 +362,7 @@ package struct ConnectionTable {
 
   /// The first connection at or after `slot`. Advances `slot` past it.
   @usableFromInline
-  func occupied(from slot: inout Int) -> ConnectionPointer? { slots.occupied(from: &slot) }
+  package func occupied(from slot: inout Int) -> ConnectionPointer? { slots.occupied(from: &slot) }
 
   /// Closes the remaining connections after the loop has exited, and frees the table.
   mutating func free(_ closed: (ConnectionPointer) -> Void) -> Int {

@@ -104,6 +104,8 @@ package struct ReactorConnection {
 
   /// Requests passed to other threads whose responses are still pending.
   @usableFromInline package var deferredResponses: Int32 = 0
+  /// Those of the deferred responses whose calls wait in one of the handler's own queues.
+  package private(set) var queuedCalls: Int32 = 0
   /// Calls that wait for another client's action. They delay neither later requests nor the connection's close, so
   /// their service must be notified of the close.
   package private(set) var parkedCalls: Int32 = 0
@@ -181,6 +183,17 @@ package struct ReactorConnection {
 
   /// Counts a request to which another thread will respond through the mailbox.
   @inlinable package mutating func deferResponse() { deferredResponses &+= 1 }
+
+  /// Counts a call that the handler has queued. Like a deferred response, it delays a close and counts toward the limit.
+  package mutating func beginWait() {
+    queuedCalls &+= 1
+    deferredResponses &+= 1
+  }
+
+  package mutating func endWait() {
+    queuedCalls &-= 1
+    deferredResponses &-= 1
+  }
 
   /// Counts a parked call, which is one whose reply address `isPatient`. False if the connection is at its limit.
   package mutating func parkCall() -> Bool {

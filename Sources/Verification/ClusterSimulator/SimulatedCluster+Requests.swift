@@ -91,7 +91,8 @@ extension SimulatedCluster {
     let (ticket, connection) = (process.status.reads.join(0), (slot: UInt32(request.number), generation: UInt32(0)))
     _ = try request.body.prefix(100).withUnsafeBytes {
       try process.waiting.add(
-        connection, $0, token: nil, since_ns: process.signals.now_ns, until_ns: request.deadline_ns, ticket: ticket)
+        connection, $0, token: nil, CallPast(since_ns: process.signals.now_ns, ticket: ticket),
+        until_ns: request.deadline_ns)
     }
     if process.status.reads.want(ticket) { process.inbox.wake() }
     wakeReactor(member, process, at: process.waiting.wakeBy_ns(process.signals.now_ns))

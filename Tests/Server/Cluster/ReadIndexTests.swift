@@ -1,9 +1,17 @@
 // Reads wait for a ReadIndex round that began after they arrived, and for its entry.
+import NeedletailMessages
 import NeedletailRaft
 import NeedletailThreads
 import Testing
 
 @testable import NeedletailMember
+
+extension ReadIndex {
+  fileprivate mutating func confirm(_ read: ReadState) {
+    var effects = Effects()
+    confirm(read, now_ns: 1_000_000_000, &effects)
+  }
+}
 
 @Suite struct ReadIndexTests {
   private func begin(_ reads: inout ReadIndex, ticket: UInt64, now_ns: UInt64 = 0) throws -> [UInt8] {
@@ -14,7 +22,8 @@ import Testing
   }
 
   private func granted(_ reads: inout ReadIndex, applied: UInt64) -> UInt64? {
-    reads.grant(applied: applied) ? reads.granted.ticket : nil
+    var effects = Effects()
+    return reads.grant(applied: applied, now_ns: 1_000_000_000, &effects) ? reads.granted.ticket : nil
   }
 
   @Test func linearizableReadsMayProceedOnlyOnceTheAppliedIndexReachesTheirConfirmedReadIndex() throws {
@@ -41,6 +50,45 @@ import Testing
     #expect(granted(&reads, applied: 100) == 3)
   }
 
+  /// The first round is retried at 500 ms. The retry is confirmed at 700 ms, and its index is applied at 1,000 ms.
+  @Test func aRoundsTimeIsSplitAtItsConfirmation() throws {
+    let ms: UInt64 = 1_000_000
+    var (reads, effects) = (ReadIndex(incarnation: 1, ConsensusOptions()), Effects())
+    _ = try begin(&reads, ticket: 1)
+    reads.confirm(
+      ReadState(index: 5, context: try begin(&reads, ticket: 2, now_ns: 500 * ms)), now_ns: 700 * ms, &effects)
+    _ = reads.grant(applied: 5, now_ns: 1_000 * ms, &effects)
+    let waits: [String] = effects.list.compactMap {
+      switch $0 {
+      case .record(.readIndexWait(let ns)): "quorum \(ns / ms)"
+      case .record(.readApplyWait(let ns)): "apply \(ns / ms)"
+      case .record(.readsConfirmed(let ticket, let at_ns)): "ticket \(ticket) at \(at_ns / ms)"
+      default: nil
+      }
+    }
+    #expect(waits.sorted() == ["apply 300", "quorum 200", "quorum 700", "ticket 2 at 700"])
+  }
+
+  /// Each read has arrived at 10 ms, and its wait ends at 100 ms. The times are for the quorum, the apply and the queue.
+  @Test(
+    arguments: [(1, [10, 20, 60]), (2, [30, 0, 60]), (3, [50, 40, 0]), (4, [90, 0, 0])] as [(UInt64, [UInt64])])
+  func aReadsWaitIsSplitByTheTimesOfItsTicket(ticket: UInt64, expected_ms: [UInt64]) {
+    let (gate, ms) = (ReadGate(), UInt64(1_000_000))
+    gate.confirmations.add(1, at_ns: 20 * ms)
+    gate.grants.add(2, at_ns: 40 * ms)
+    gate.confirmations.add(3, at_ns: 60 * ms)
+    var past = CallPast(since_ns: 10 * ms, ticket: ticket)
+    gate.endWait(of: &past, now_ns: 100 * ms)
+    #expect([.quorum, .apply, .queue].map { past.time_ns($0) / ms } == expected_ms && past.awaited == nil)
+  }
+
+  @Test func theTimesOfTicketsCoverSecondsAtAnyRateOfRounds() {
+    let gate = ReadGate()
+    for ticket in UInt64(1)...200_000 { gate.grants.add(ticket, at_ns: ticket * 100_000) }
+    #expect(gate.grants.time_ns(of: 130_005) == 13_000_100_000 && gate.grants.time_ns(of: 200_001) == nil)
+    #expect(gate.grants.time_ns(of: 1) == 11_809_100_000)
+  }
+
   /// A read arrives every 20 µs, and each round takes exactly the round trip.
   @Test(arguments: [1_000_000, 20_000_000, 300_000_000] as [UInt64])
   func underLoadAReadWaitsLittleForItsRoundAndFewRoundsAreInFlight(trip_ns: UInt64) {
@@ -49,9 +97,9 @@ import Testing
     var (longestPause_ns, mostInFlight) = (UInt64(0), 0)
     for now_ns in stride(from: 0, to: 4 * trip_ns, by: 20_000) {
       while let first = begun.first, first.at_ns + trip_ns <= now_ns {
-        reads.confirm(round: begun.removeFirst().round, index: 0)
+        reads.confirm(round: begun.removeFirst().round, index: 0, now_ns: now_ns, &effects)
       }
-      _ = reads.grant(applied: 0)
+      _ = reads.grant(applied: 0, now_ns: now_ns, &effects)
       reads.want(ticket: now_ns, now_ns: now_ns)
       guard let (round, _) = reads.begin(leader: 1, term: 1, now_ns: now_ns, &effects) else {
         #expect(reads.nextDeadline_ns.map { $0 > now_ns } == true, "a timer begins the round if no read follows")

@@ -123,7 +123,8 @@ extension HTTPFrontend {
         exchange.kind = .gets
         if isQuorum, calls.readsWait {
           calls.hasClientRead = true
-          return try calls.wait(connection, stream: exchange.number)
+          try calls.wait(connection, stream: exchange.number)
+          return
         }
         return try get(&calls, connection, exchange, query, reply)
       case .change(let command, let isSilent):
@@ -146,7 +147,7 @@ extension HTTPFrontend {
     do throws(StatusError) {
       let view = calls.readView()
       exchange.term = calls.server.status.headerTerm(of: view)
-      guard try calls.server.getV2(view, query, reply: reply, mayWait: calls.disk.mayWait, into: &out)
+      guard try calls.server.getV2(view, query, reply: reply, mayWait: calls.mayWaitForDisk, into: &out)
       else {
         return connection.pointee.deferResponse()
       }

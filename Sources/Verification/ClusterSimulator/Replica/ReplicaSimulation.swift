@@ -228,7 +228,7 @@ extension ReplicaSimulation: ReplicaHost {
       checkChange(to: record, process)
       self.record = record
     case .log(let record): note(record.message, record.fields.map { "\($0)=\($1)" }.joined(separator: " "))
-    case .apply, .respond, .grantReads, .publish, .exit: preconditionFailure("unexpected effect")
+    case .apply, .respond, .grantReads, .publish, .record, .exit: preconditionFailure("unexpected effect")
     }
   }
 }
