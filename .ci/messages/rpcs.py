@@ -112,11 +112,6 @@ PROPERTIES: list[tuple[str, str, Callable[[Row], bool]]] = [
         "True where the one answer comes when others have done something: the address that it goes to must say so.",
         lambda row: row.answered == "parked",
     ),
-    (
-        "isDeferred",
-        "True where another thread answers later.",
-        lambda row: row.answered != "at once",
-    ),
 ]
 
 

@@ -90,7 +90,7 @@ extension Router {
     let outer = calls.enter(past)
     defer { calls.leave(outer) }
     // The other frontends finished their calls when the connection closed.
-    guard let connection else { return native.fail(&calls, frames, .cancelled, nil) }
+    guard let connection else { return native.cancel(&calls, frames, of: departed[(call.slot, call.generation)]) }
     connection.pointee.endWait()
     table.touch(connection)
     switch connection.pointee.payload {

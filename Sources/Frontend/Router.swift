@@ -14,6 +14,8 @@ package struct Router: Handler {
   var grpc: GRPCFrontend
   private var tunnels = HTTPTunnels()
   private var deliveries = DeliveryQueue()
+  private var sampler = ClientSampler()
+  private(set) var departed = DepartedClients()
   private var choresDue_ns: UInt64 = 0
 
   /// Call this and `close` on the reactor's thread.
@@ -86,6 +88,9 @@ package struct Router: Handler {
   @inline(never)
   private mutating func doChores(_ table: inout ConnectionTable) {
     choresDue_ns = calls.now_ns + 250_000_000
+    calls.log.reportOmitted(now_ns: calls.now_ns)
+    sampler.turn(calls.context, &table, hasSlowRequest: calls.log.takeHasSlowRequest(), now_ns: calls.now_ns)
+    departed.age()
     assert(countsWaitingCalls(table))
   }
 
@@ -181,7 +186,7 @@ package struct Router: Handler {
     guard let connection else {
       // The connection has closed. Its streams were recorded as finished at that time.
       if !address.isStreamed {
-        calls.finish(address, status: reply.pointee.status, responseBytes: reply.body.count, nil)
+        calls.finish(address, status: reply.pointee.status, responseBytes: reply.body.count)
       }
       return
     }
@@ -194,7 +199,12 @@ package struct Router: Handler {
   }
 
   package mutating func delivered(_ object: AnyObject, _ table: inout ConnectionTable) {
-    if let delivery = object as? StreamDelivery { deliveries.append(delivery) }
+    guard let delivery = object as? StreamDelivery else { return }
+    deliveries.append(delivery)
+    for address in delivery.unreadStreams {
+      guard let connection = table.find(slot: address.slot, generation: address.generation) else { continue }
+      calls.log.writeUnreadWatch(of: connection.pointee.client.name, now_ns: calls.now_ns)
+    }
   }
 
   /// Writes stream messages to their connections, within a time limit per turn. One change can produce tens of
@@ -288,13 +298,16 @@ package struct Router: Handler {
       calls.server.stopReading(forConnectionOf: calls.address(of: connection))
     }
     switch connection.pointee.payload {
-    case .native: native.closed(&calls, connection)
+    case .native:
+      native.closed(&calls, connection)
+      if connection.pointee.queuedCalls > 0 { departed.add(connection) }
     case .http: http.closed(&calls, connection)
     case .grpc:
       grpc.closed(&calls, connection)
       tunnels.closed(connection)
     case .undecided: break
     }
+    sampler.noteClosed(connection)
   }
 
   // MARK: - Notices
@@ -306,9 +319,9 @@ package struct Router: Handler {
       logger.error(
         "failed to accept connections", metadata: ["error": "\(ReactorError(call: "accept", code: code))"])
     case .connectionLimit(let limit):
-      logger.warning("too many connections: rejecting new ones", metadata: ["limit": "\(limit)"])
+      logger.warning("too many connections: rejecting new ones", metadata: ["limit": .number(limit)])
     case .cutOff(let count):
-      logger.warning("closed connections with unfinished requests at shutdown", metadata: ["count": "\(count)"])
+      logger.warning("closed connections with unfinished requests at shutdown", metadata: ["count": .number(count)])
     }
   }
 }

@@ -195,12 +195,12 @@ package struct Recovery {
   private func report(_ opened: LogOpener.Opened, _ rest: ProposalList) {
     if let torn = opened.report.torn {
       let message = "truncated a torn tail of the write-ahead log and saved a copy; it held no acknowledged write"
-      log(LogRecord(.warning, message, ["copy": torn.copy, "bytes": "\(torn.length)", "why": torn.reason]))
+      log(LogRecord(.warning, message, ["copy": torn.copy, "bytes": torn.length, "why": torn.reason]))
     }
     guard !rest.isEmpty else { return }
     let message =
       "no space left for the database: log replay is paused and writes are rejected until disk space is freed"
-    log(LogRecord(.error, message, ["entries": "\(rest.count)"]))
+    log(LogRecord(.error, message, ["entries": rest.count]))
   }
 
   private func reading<Found>(_ body: () throws(MVCCError) -> Found) throws(RecoveryError) -> Found {

@@ -23,23 +23,21 @@ package struct ReplyAddress: Sendable {
   package var place: UInt16 = 0
   /// The reactor's handle for the call's deadline, or 0 if there is none.
   package var ticket: UInt32 = 0
-  /// Bytes of the request message, for the logs.
-  package var requestBytes: UInt32
+  /// The number of the reactor's record of the call, for the log; 0 if it has none.
+  package var record: UInt32 = 0
   /// The client's timeout, for the metrics; 0 for none.
   package var timeout_ms: UInt32 = 0
   /// When the request was decoded (monotonic nanoseconds).
   package var startedAt_ns: UInt64
 
   package init(
-    reactor: UInt16, method: UInt16, slot: UInt32, generation: UInt32, stream: UInt32, requestBytes: UInt32 = 0,
-    startedAt_ns: UInt64
+    reactor: UInt16, method: UInt16, slot: UInt32, generation: UInt32, stream: UInt32, startedAt_ns: UInt64
   ) {
     self.reactor = reactor
     self.method = method
     self.slot = slot
     self.generation = generation
     self.stream = stream
-    self.requestBytes = requestBytes
     self.startedAt_ns = startedAt_ns
   }
 }

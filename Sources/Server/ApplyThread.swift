@@ -327,7 +327,7 @@ final class ApplyThread: Service, @unchecked Sendable {
     let took_ms = took_ns / 1_000_000
     if took_ms > options.slow_ms {
       status.slowApplies.wrappingAdd(1, ordering: .relaxed)
-      logger.warning("apply took too long", metadata: ["took_ms": "\(took_ms)", "entries": "\(part.count)"])
+      logger.warning("apply took too long", metadata: ["took_ms": .number(took_ms), "entries": .number(part.count)])
     }
   }
 

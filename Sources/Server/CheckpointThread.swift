@@ -125,7 +125,7 @@ package final class CheckpointThread: Service, @unchecked Sendable {
     do {
       try database.checkpoint()
     } catch .noSpace(let bytes) {
-      logger.error("no space left for a checkpoint of the database", metadata: ["bytes": "\(bytes)"])
+      logger.error("no space left for a checkpoint of the database", metadata: ["bytes": .number(bytes)])
       return true
     } catch {
       latch.fail("checkpoint: \(error)")

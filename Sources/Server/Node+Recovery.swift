@@ -1,6 +1,7 @@
 // Opens the files of a data directory, and runs the `Recovery` that the simulator runs too.
 import Glibc
 import Logging
+import NeedletailServices
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
@@ -78,9 +79,9 @@ extension Node {
     logger.info(
       "recovered",
       metadata: [
-        "applied": "\(recovered.start.index)", "replayed": "\(recovered.replayed)",
-        "last": "\(recovered.opened.entries.lastIndex)", "log": "\(recovered.opened.log.summary)",
-        "store-format": "\(recovered.store.format.rawValue)",
+        "applied": .number(recovered.start.index), "replayed": .number(recovered.replayed),
+        "last": .number(recovered.opened.entries.lastIndex), "log": "\(recovered.opened.log.summary)",
+        "store-format": .number(recovered.store.format.rawValue),
       ])
     return recovered
   }

@@ -6,7 +6,7 @@ import Testing
 
 struct CallOutcomeTests {
   private func counted(_ code: StatusCode, after_ms: UInt64, timeout_ms: UInt32) -> StatusCode {
-    Call(.range, requestBytes: 0, startedAt_ns: 5, timeout_ms: timeout_ms).countedCode(
+    Call(.range, startedAt_ns: 5, timeout_ms: timeout_ms).countedCode(
       code, now_ns: 5 + after_ms * 1_000_000)
   }
 

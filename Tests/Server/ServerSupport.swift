@@ -60,7 +60,7 @@ final class RunningServer: @unchecked Sendable {
       watch: node.watch.figures)
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
-      requestBytesMax: 1_572_864, slowRequest_ms: 300, http2: http2, http: http, rangeTimeouts: ranges,
+      requestBytesMax: 1_572_864, slowRequest_ns: 300_000_000, http2: http2, http: http, rangeTimeouts: ranges,
       metricsPage: page.render)
     try node.start()
     transports = try reactors.start(context, metrics: metrics) { _ in }

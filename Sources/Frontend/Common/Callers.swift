@@ -11,6 +11,7 @@ final class Pass {
   fileprivate let session: TokenSession?
   fileprivate let version: UInt64
   let standing: CallerPermissions
+  let userHash: Int
   /// Nil if reads need the full authorization check, as when the token predates the user table.
   private let rights: KeyPermissions?
   /// Until this time the token is accepted without consulting `session`. All reactors share the session, and each use
@@ -21,6 +22,7 @@ final class Pass {
     self.proof = proof
     self.session = session
     self.standing = standing
+    userHash = standing.caller.name.hashValue
     self.version = version
     rights = standing.isOld ? nil : standing.rights
   }
@@ -29,6 +31,17 @@ final class Pass {
   func mayRead(_ request: RangeRequestView) -> Bool {
     guard let rights else { return false }
     return rights.isRoot || rights.reads.contains(request.key, request.rangeEnd)
+  }
+
+  /// Leaves the user's name in the connection, for the log.
+  @inline(__always)
+  func note(in connection: ConnectionPointer) {
+    if _slowPath(connection.pointee.client.userHash != userHash) { copyName(to: connection) }
+  }
+
+  @inline(never)
+  private func copyName(to connection: ConnectionPointer) {
+    standing.caller.name.withUnsafeBytes { connection.pointee.noteUser(Excerpt($0), hash: userHash) }
   }
 
   @inline(__always)

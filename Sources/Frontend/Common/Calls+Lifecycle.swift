@@ -1,5 +1,6 @@
 // The life of a call on every frontend: `start` when it arrives, `admit` before each attempt to serve it, and
 // exactly one `finish`, whether or not it was admitted.
+import NeedletailThreads
 import NeedletailTransport
 
 extension Calls {
@@ -9,20 +10,61 @@ extension Calls {
   @inline(__always)
   mutating func admit(_ call: Call) throws(StatusError) { try chain.admit(call) }
 
-  /// `connection` is nil if it has closed.
+  /// Finishes the call that is being served. `connection` is nil if it has closed.
   @inline(__always)
   mutating func finish(_ call: Call, _ code: StatusCode, responseBytes: Int = 0, _ connection: ConnectionPointer?) {
-    let code = code == .ok ? code : call.countedCode(code, now_ns: now_ns)
-    chain.finished(call, Outcome(code: code, responseBytes: responseBytes), connection)
+    let outcome = count(call, code, responseBytes: responseBytes, send_ns: past.time_ns(.send))
+    if _slowPath(slowFilter.mayBeSlow(call)) { logServed(call, outcome, connection) }
+  }
+
+  /// Finishes a call that has outlived its batch or its connection.
+  mutating func finish(_ call: Call, _ code: StatusCode, responseBytes: Int = 0, with record: CallRecord) {
+    let outcome = count(call, code, responseBytes: responseBytes, send_ns: record.past.time_ns(.send))
+    if slowFilter.mayBeSlow(call) { log.write(call, outcome, now_ns: monotonicNanoseconds()) { record } }
   }
 
   /// Finishes a call whose deferred response has arrived. After its deadline, the client has seen a timeout even if the
   /// operation succeeded.
-  mutating func finish(_ address: ReplyAddress, status: UInt32, responseBytes: Int, _ connection: ConnectionPointer?) {
+  mutating func finish(_ address: ReplyAddress, status: UInt32, responseBytes: Int) {
     guard let rpc = RPC(method: address.method) else { return }
-    let call = Call(
-      rpc, requestBytes: Int(address.requestBytes), startedAt_ns: address.startedAt_ns, timeout_ms: address.timeout_ms)
+    let call = Call(rpc, startedAt_ns: address.startedAt_ns, timeout_ms: address.timeout_ms)
     let code = call.hasExpired(now_ns: now_ns) ? .deadlineExceeded : StatusCode(rawValue: status) ?? .unknown
-    finish(call, code, responseBytes: responseBytes, connection)
+    var record = deferred.take(address) ?? CallRecord()
+    if let wait = record.past.awaited { record.past.add(wait, until: now_ns) }
+    finish(call, code, responseBytes: responseBytes, with: record)
+  }
+
+  @inline(__always)
+  private mutating func count(_ call: Call, _ code: StatusCode, responseBytes: Int, send_ns: UInt64) -> Outcome {
+    let code = code == .ok ? code : call.countedCode(code, now_ns: now_ns)
+    let outcome = Outcome(code: code, responseBytes: responseBytes, send_ns: send_ns)
+    chain.finished(call, outcome)
+    return outcome
+  }
+
+  @inline(never)
+  private mutating func logServed(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
+    let end_ns = monotonicNanoseconds()
+    let begun_ns = max(now_ns, exchange(&slowFilter.busyUntil_ms, with: end_ns / 1_000_000) * 1_000_000)
+    log.write(call, outcome, now_ns: end_ns) {
+      var record = record(call.rpc, call.body, connection?.pointee.client.name ?? ClientName())
+      record.past.add(.queue, ns: begun_ns - now_ns)
+      return record
+    }
+  }
+
+  /// Of the call that is being served.
+  func record(_ rpc: RPC, _ body: UnsafeRawBufferPointer, _ client: ClientName) -> CallRecord {
+    CallRecord(request: RequestSummary(rpc, body), client: client, past: settledPast)
+  }
+
+  /// Call when another thread has accepted the call. `reply` has the number `deferred.nextNumber`.
+  mutating func deferResponse(
+    _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
+  ) {
+    let record = record(rpc, body, connection.pointee.client.name)
+    if !record.request.key.isEmpty { connection.pointee.noteKey(record.request.key) }
+    deferred.add(record, for: reply)
+    connection.pointee.deferResponse()
   }
 }

@@ -16,7 +16,7 @@ extension Calls {
     if let pass = try pass(connection, stream: stream), let request = try? RangeRequestView(body),
       pass.mayRead(request)
     {
-      return
+      return pass.note(in: connection)
     }
     // The fast check failed. The full check determines the error.
     _ = try authorize(.range, body, connection, stream: stream)
@@ -31,7 +31,9 @@ extension Calls {
     if rpc.access == .nobody { return nil }
     let view = view()
     callers.refresh(server)
-    let standing = try pass(connection, stream: stream)?.standing
+    let pass = try pass(connection, stream: stream)
+    pass?.note(in: connection)
+    let standing = pass?.standing
     let leases: LeasedKeys = rpc.isWrite ? .later : .view(server.store, view)
     try RequestAuthorizer(standing, leases, partsMax: server.partsMax).authorize(rpc, body)
     return standing?.caller
@@ -110,7 +112,9 @@ extension Calls {
     if _slowPath(isAuthEnabled) {
       callers.refresh(server)
       do throws(StatusError) {
-        asker = WatchCaller(try pass(connection, stream: responses.address.stream)?.standing.caller)
+        let pass = try pass(connection, stream: responses.address.stream)
+        pass?.note(in: connection)
+        asker = WatchCaller(pass?.standing.caller)
       } catch {
         asker = WatchCaller(nil, failure: error)
       }

@@ -31,6 +31,9 @@ struct Calls {
   /// When this batch began.
   private(set) var now_ns: UInt64 = 0
   var deadlines = CallDeadlines()
+  var deferred = DeferredCalls()
+  var slowFilter: SlowRequestFilter
+  let log: RequestLog
 
   private(set) var isOnlyMember = true
   /// Linearizable reads need ReadIndex: see `ReadPath`. False while a call that has passed it is served.
@@ -68,13 +71,13 @@ struct Calls {
     }
     disk = DiskWaits(context, reactor: reactor, metrics: metrics)
     chain = InterceptorChain(
-      metrics: MetricsInterceptor(metrics),
-      slowRequests: SlowRequestInterceptor(
-        threshold_ms: context.slowRequest_ms, log: SlowRequestLog(context.logger)),
-      limits: LimitsInterceptor(writesMax: context.writesMax))
+      metrics: MetricsInterceptor(metrics), limits: LimitsInterceptor(writesMax: context.writesMax))
+    log = RequestLog(context.logger, slow_ns: context.slowRequest_ns)
+    slowFilter = SlowRequestFilter(threshold_ns: log.threshold_ns)
   }
 
   func free() {
+    log.reportOmitted(now_ns: .max)
     reader.free()
     waiting.free()
     disk.free()
@@ -158,16 +161,16 @@ struct Calls {
   /// The reply address for a deferred response. `stream` is the frontend's ID for the request.
   @inline(__always)
   func address(
-    _ connection: ConnectionPointer, method: UInt16, stream: UInt32, requestBytes: UInt32, startedAt_ns: UInt64
+    _ connection: ConnectionPointer, method: UInt16, stream: UInt32, startedAt_ns: UInt64
   ) -> ReplyAddress {
     ReplyAddress(
       reactor: reactor, method: method, slot: connection.pointee.slot, generation: connection.pointee.generation,
-      stream: stream, requestBytes: requestBytes, startedAt_ns: startedAt_ns)
+      stream: stream, startedAt_ns: startedAt_ns)
   }
 
   /// An address that only identifies the connection or, with `stream`, one of its calls.
   func address(of connection: ConnectionPointer, stream: UInt32 = 0) -> ReplyAddress {
-    address(connection, method: 0, stream: stream, requestBytes: 0, startedAt_ns: 0)
+    address(connection, method: 0, stream: stream, startedAt_ns: 0)
   }
 
   /// The most response bytes to build in one piece. The store may have a lower limit.
@@ -200,6 +203,7 @@ struct Calls {
   ) throws(StatusError) -> CallOutcome {
     let view = readView()
     if _slowPath(isAuthEnabled) { try authorizeRange(body, connection, stream: reply.stream) }
+    if let key = RequestSummary.keyOfScan(body) { connection.pointee.noteKey(Excerpt(key)) }
     let (before, atOnce) = (connection.pointee.output.count, atOnce)
     switch try server.range(view, body, cuts: cuts, atOnce: atOnce, into: &connection.pointee.output) {
     // Even a single key-value pair can exceed the limit.
@@ -218,6 +222,8 @@ struct Calls {
     if rpc == .txn || rpc == .leader || rpc == .alarm { _ = view() }
     let caller = _slowPath(isAuthEnabled) ? try authorize(rpc, body, connection, stream: reply.stream) : nil
     if rpc != .put { try server.checkSupported(rpc) }
+    var reply = reply
+    reply.record = rpc.isPatient ? 0 : deferred.nextNumber
     switch rpc {
     case .put:
       try server.put(body, reply: reply, by: caller, wakes: false)
@@ -274,7 +280,7 @@ struct Calls {
     case .range, .rangeStream, .watch, .observe, .healthWatch, .reflect, .reflectAlpha:
       throw StatusError(.internal, "needletail: \(rpc.name) is not a unary method")
     }
-    connection.pointee.deferResponse()
+    deferResponse(rpc, body, connection, reply)
     return .deferred
   }
 

@@ -25,7 +25,7 @@ final class ChunkedRange {
   let form: RangeStream.Form
   /// Has no body, because the request's bytes do not outlive their batch.
   let call: Call
-  private(set) var past: CallPast
+  private(set) var record: CallRecord
   /// What the range has waited for since `mark_ns`. Between two chunks that is the reactor, unless it is known to be more.
   private var awaited = CallPast.Wait.queue
   private var mark_ns = monotonicNanoseconds()
@@ -49,10 +49,10 @@ final class ChunkedRange {
   private(set) var bytesSent = 0
   private var bytesSeen = 0
 
-  init(_ call: Call, _ past: CallPast, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32) {
+  init(_ call: Call, _ record: CallRecord, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32) {
     self.call = Call(
-      call.rpc, requestBytes: call.requestBytes, startedAt_ns: call.startedAt_ns, timeout_ms: call.timeout_ms)
-    (self.past, hasWaitedForDisk) = (past, past.diskWaits > 0)
+      call.rpc, startedAt_ns: call.startedAt_ns, timeout_ms: call.timeout_ms)
+    (self.record, hasWaitedForDisk) = (record, record.past.diskWaits > 0)
     (self.form, self.connection, self.id, client) = (form, connection, id, RangeClient(connection))
   }
 
@@ -199,9 +199,7 @@ final class ChunkedRange {
 
   func count(_ calls: inout Calls, _ code: StatusCode, responseBytes: Int) {
     account(to: awaited)
-    let outer = calls.enter(past)
-    calls.finish(call, code, responseBytes: responseBytes, connection)
-    calls.leave(outer)
+    calls.finish(call, code, responseBytes: responseBytes, with: record)
   }
 
   // MARK: Where the time goes
@@ -217,12 +215,15 @@ final class ChunkedRange {
     awaited = .queue
   }
 
-  func endWork(_ calls: inout Calls) { account(to: nil) }
+  func endWork(_ calls: inout Calls) {
+    account(to: nil)
+    calls.slowFilter.busyUntil_ms = mark_ns / 1_000_000
+  }
 
   /// Nil is the range's own work.
   private func account(to wait: CallPast.Wait?) {
     let now_ns = monotonicNanoseconds()
-    if let wait { past.add(wait, ns: now_ns - mark_ns) }
+    if let wait { record.past.add(wait, ns: now_ns - mark_ns) }
     mark_ns = now_ns
   }
 }

@@ -47,7 +47,9 @@ extension Calls {
   mutating func beginRange(
     _ call: Call, _ kind: RangeKind, _ form: RangeStream.Form, _ connection: ConnectionPointer, id: UInt32
   ) throws(StatusError) -> ChunkedRange {
-    let range = ChunkedRange(call, settledPast, form, connection, id: id)
+    let range = ChunkedRange(
+      call, record(call.rpc, call.body, connection.pointee.client.name), form, connection, id: id)
+    if !range.record.request.rangeEnd.isEmpty { connection.pointee.noteKey(range.record.request.key) }
     if ranges.queue.hasSlot(for: range.client, kind) {
       try open(range, call.body)
       ranges.queue.run(range, of: range.client, kind)
@@ -93,6 +95,7 @@ extension Calls {
     let view = readView()
     if isAuthEnabled { _ = try authorize(.rangeStream, body, connection, stream: stream) }
     try server.checkKeyOrder(body)
+    if let key = RequestSummary.keyOfScan(body) { connection.pointee.noteKey(Excerpt(key)) }
     let limit = min(atOnce, ranges.queue.hasSlot(for: RangeClient(connection)) ? ChunkedRange.chunkBytes : 4 << 20)
     let field = connection.pointee.output.openRangeField()
     let outcome = try server.range(view, body, atOnce: limit, into: &connection.pointee.output)

@@ -93,6 +93,6 @@ struct StreamState {
   /// Records the call as handled.
   func finished(_ calls: inout Calls, _ code: StatusCode, _ connection: ConnectionPointer?) {
     let timeout_ms = Call.timeout_ms(from: startedAt_ns, to: deadline_ns)
-    calls.finish(Call(rpc, requestBytes: 0, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms), code, connection)
+    calls.finish(Call(rpc, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms), code, connection)
   }
 }

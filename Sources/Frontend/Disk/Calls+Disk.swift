@@ -35,8 +35,11 @@ extension Calls {
     disk.policy.noteMiss()
     guard rpc == .txn || rpc == .leader else { return .chunked(.scan) }
     let caller = isAuthEnabled ? try authorize(rpc, body, connection, stream: reply.stream) : nil
+    var reply = reply
+    reply.record = deferred.nextNumber
     try server.readFromDisk(rpc, body, reply: reply, by: caller)
-    connection.pointee.deferResponse()
+    deferResponse(rpc, body, connection, reply)
+    deferred.noteWaitForDisk(reply)
     return .deferred
   }
 

@@ -185,7 +185,7 @@ extension GRPCFrontend {
     _ calls: inout Calls, _ session: HTTP2Session, _ stream: HTTP2StreamPointer, _ entry: GRPCStream,
     _ request: SnapshotRequest
   ) {
-    let reply = address(&calls, session, stream, Call(.snapshot, requestBytes: 0, startedAt_ns: calls.now_ns))
+    let reply = address(&calls, session, stream, Call(.snapshot, startedAt_ns: calls.now_ns))
     do throws(StatusError) { try entry.state.requestSnapshotPart(&calls, request, session.connection, reply) } catch {
       endStream(&calls, session, stream, entry, error)
     }

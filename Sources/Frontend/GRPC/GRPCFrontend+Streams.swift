@@ -76,7 +76,7 @@ extension GRPCFrontend {
     }
     // An observer's further messages are ignored.
     guard !entry.state.hasRequest else { return }
-    let reply = address(&calls, session, stream, Call(entry.rpc, requestBytes: body.count, startedAt_ns: calls.now_ns))
+    let reply = address(&calls, session, stream, Call(entry.rpc, startedAt_ns: calls.now_ns))
     try entry.state.submit(&calls, body, session.connection, reply)
   }
 

@@ -14,10 +14,10 @@ extension GRPCFrontend {
 
   /// The stream's pending call. From here on, the caller must finish it.
   @inline(__always)
-  func takeCall(_ stream: HTTP2StreamPointer, _ rpc: RPC, requestBytes: Int = 0) -> Call {
+  func takeCall(_ stream: HTTP2StreamPointer, _ rpc: RPC) -> Call {
     let since_ns = exchange(&stream.pointee.pending.since_ns, with: 0)
     let timeout_ms = Call.timeout_ms(from: since_ns, to: stream.pointee.deadline_ns)
-    return Call(rpc, requestBytes: requestBytes, startedAt_ns: since_ns, timeout_ms: timeout_ms)
+    return Call(rpc, startedAt_ns: since_ns, timeout_ms: timeout_ms)
   }
 
   /// Finishes the pending call of a stream that has closed.
@@ -27,7 +27,9 @@ extension GRPCFrontend {
     calls.disk.cancel(session.connection, id: stream.pointee.id)
     let sent = stream.pointee.flags.contains(.ending) ? StatusCode(rawValue: stream.pointee.code) : nil
     let outer = calls.enter(stream.pointee.pending)
-    calls.finish(takeCall(stream, rpc), sent ?? .cancelled, session.connection)
+    var call = takeCall(stream, rpc)
+    call.body = session.pendingMessage(stream)
+    calls.finish(call, sent ?? .cancelled, session.connection)
     calls.leave(outer)
   }
 

@@ -162,7 +162,7 @@ struct GRPCFrontend: Frontend {
       start(&calls, stream, rpc)
       stream.pointee.flags.insert(.served)
       if _slowPath(calls.readsWait), try needsReadIndex(&calls, session, stream, rpc, body) { return }
-      var call = takeCall(stream, rpc, requestBytes: body.count)
+      var call = takeCall(stream, rpc)
       call.body = body
       respond(&calls, session, stream, call, found)
       if _fastPath(stream.pointee.pending.isEmpty) { session.discardInput(stream) }
@@ -311,8 +311,7 @@ struct GRPCFrontend: Frontend {
     -> ReplyAddress
   {
     var reply = calls.address(
-      session.connection, method: call.rpc.methodNumber, stream: stream.pointee.id,
-      requestBytes: UInt32(clamping: call.requestBytes), startedAt_ns: call.startedAt_ns)
+      session.connection, method: call.rpc.methodNumber, stream: stream.pointee.id, startedAt_ns: call.startedAt_ns)
     reply.timeout_ms = call.timeout_ms
     return reply
   }
@@ -342,7 +341,7 @@ struct GRPCFrontend: Frontend {
         session.end(stream, status, error.message)
       }
     }
-    calls.finish(address, status: status, responseBytes: reply.body.count, connection)
+    calls.finish(address, status: status, responseBytes: reply.body.count)
     settle(&calls, session)
   }
 

@@ -53,7 +53,7 @@ extension HTTPFrontend {
     exchange.phase = .queued
     exchange.pending.awaited = .queue
     connection.pointee.beginWait()
-    queue.calls.append(address(&calls, connection, exchange, requestBytes: 0))
+    queue.calls.append(address(&calls, connection, exchange))
     queue.lookBy_ns = min(queue.lookBy_ns, calls.now_ns + GatewayQueue.pause_ns)
   }
 

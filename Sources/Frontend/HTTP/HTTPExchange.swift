@@ -134,10 +134,10 @@ final class HTTPExchange {
   }
 
   /// The pending call. From here on, the caller must finish it.
-  func takeCall(requestBytes: Int = 0) -> Call {
+  func takeCall() -> Call {
     assert(!pending.isEmpty)
     pending = CallPast()
-    return Call(rpc, requestBytes: requestBytes, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms)
+    return Call(rpc, startedAt_ns: startedAt_ns, timeout_ms: timeout_ms)
   }
 
   /// No more requests will be added to `text`.

@@ -104,12 +104,12 @@ extension HTTPFrontend {
       return wait(&calls, connection, exchange)
     }
     defer { if exchange.pending.isEmpty { exchange.text.free() } }
-    var call = exchange.takeCall(requestBytes: message.count)
+    var call = exchange.takeCall()
     call.body = message.bytes
     let mark = connection.pointee.output.count
     do throws(StatusError) {
       try calls.admit(call)
-      let address = address(&calls, connection, exchange, requestBytes: message.count)
+      let address = address(&calls, connection, exchange)
       exchange.phase = .waiting
       switch try calls.respond(exchange.rpc, message.bytes, connection, address) {
       case .responded:
@@ -183,12 +183,11 @@ extension HTTPFrontend {
     guard !message.isRejected else { throw StatusError.outOfMemory }
   }
 
-  func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, requestBytes: Int)
+  func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange)
     -> ReplyAddress
   {
     var reply = calls.address(
-      connection, method: exchange.rpc.methodNumber, stream: exchange.number,
-      requestBytes: UInt32(clamping: requestBytes), startedAt_ns: exchange.startedAt_ns)
+      connection, method: exchange.rpc.methodNumber, stream: exchange.number, startedAt_ns: exchange.startedAt_ns)
     reply.timeout_ms = exchange.timeout_ms
     return reply
   }
@@ -251,8 +250,15 @@ extension HTTPFrontend {
   ) {
     guard !exchange.pending.isEmpty else { return }
     let outer = calls.enter(exchange.pending)
-    calls.finish(exchange.takeCall(), code, connection)
-    calls.leave(outer)
+    var (call, message) = (exchange.takeCall(), OutBuffer.fallible)
+    defer {
+      message.free()
+      calls.leave(outer)
+    }
+    // Only the log needs the request.
+    let isLogged = calls.now_ns - call.startedAt_ns >= calls.log.threshold_ns && !exchange.rpc.isStream
+    if isLogged, (try? decode(exchange, into: &message)) != nil { call.body = message.bytes }
+    calls.finish(call, code, connection)
   }
 
   /// The error body has the three fields of etcd 3.4 and 3.5. etcd 3.6 has `code`, `message` and `details`.
@@ -283,7 +289,7 @@ extension HTTPFrontend {
       // The exchange has already ended. Record a unary call as finished now, so that a canceled write stops counting as
       // in flight. A stream was recorded when it ended.
       if address.isStreamed { return }
-      return calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
+      return calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count)
     }
     let code = StatusCode(rawValue: mail.pointee.status) ?? .unknown
     if address.isStreamed { return completeStreamed(&calls, connection, exchange, code, mail.body) }
@@ -293,7 +299,7 @@ extension HTTPFrontend {
       let error = StatusError(code, String(decoding: mail.body, as: UTF8.self))
       fail(&calls, connection, exchange, error, closing: error == .stopped)
     }
-    calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count, connection)
+    calls.finish(address, status: mail.pointee.status, responseBytes: mail.body.count)
   }
 }
 

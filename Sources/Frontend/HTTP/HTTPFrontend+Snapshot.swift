@@ -6,7 +6,7 @@ extension HTTPFrontend {
   mutating func requestSnapshotPart(
     _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ request: SnapshotRequest
   ) throws(StatusError) {
-    let reply = address(&calls, connection, exchange, requestBytes: 0)
+    let reply = address(&calls, connection, exchange)
     try exchange.stream.requestSnapshotPart(&calls, request, connection, reply)
     exchange.snapshot = request
   }

@@ -20,11 +20,11 @@ extension HTTPFrontend {
       }
     } catch {
       fail(&calls, connection, exchange, error, closing: true)
-      return calls.finish(call, error.code, responseBytes: 0, connection)
+      return calls.finish(call, error.code, connection)
     }
     exchange.phase = .streaming
     let responses =
-      exchange.rpc.hasSender ? ResponseStream(address(&calls, connection, exchange, requestBytes: 0)) : nil
+      exchange.rpc.hasSender ? ResponseStream(address(&calls, connection, exchange)) : nil
     exchange.stream = StreamState(exchange.rpc, startedAt_ns: exchange.startedAt_ns, responses: responses)
     takeMessages(&calls, connection, exchange)
   }
@@ -145,7 +145,7 @@ extension HTTPFrontend {
       try requestSnapshotPart(&calls, connection, exchange, SnapshotRequest())
       return true
     }
-    let reply = address(&calls, connection, exchange, requestBytes: message.count)
+    let reply = address(&calls, connection, exchange)
     try exchange.stream.submit(&calls, message.bytes, connection, reply)
     return true
   }

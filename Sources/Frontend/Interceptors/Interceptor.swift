@@ -5,8 +5,6 @@ import NeedletailTransport
 /// A request in flight. A trivial type.
 package struct Call {
   package let rpc: RPC
-  /// The size of the request message.
-  package let requestBytes: Int
   /// The start of the batch in which the request was decoded.
   package let startedAt_ns: UInt64
   /// The request message. Empty when a deferred response arrives, because the request's bytes are gone by then.
@@ -14,9 +12,8 @@ package struct Call {
   /// The client's timeout; 0 for none.
   package var timeout_ms: UInt32
 
-  package init(_ rpc: RPC, requestBytes: Int, startedAt_ns: UInt64, timeout_ms: UInt32 = 0) {
+  package init(_ rpc: RPC, startedAt_ns: UInt64, timeout_ms: UInt32 = 0) {
     self.rpc = rpc
-    self.requestBytes = requestBytes
     self.startedAt_ns = startedAt_ns
     self.timeout_ms = timeout_ms
   }
@@ -43,14 +40,16 @@ package struct Call {
 package struct Outcome {
   package let code: StatusCode
   package let responseBytes: Int
+  /// The time for which the call has waited for its client.
+  package let send_ns: UInt64
 }
 
 package protocol Interceptor {
   mutating func started(_ rpc: RPC, by client: ClientAPIVersion)
   /// Throws to reject the request before it reaches its handler.
   mutating func admit(_ call: Call) throws(StatusError)
-  /// Called once for each request that has started. `connection` is nil if it closed before the response.
-  mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?)
+  /// Called once for each request that has started.
+  mutating func finished(_ call: Call, _ outcome: Outcome)
 }
 
 extension Interceptor {

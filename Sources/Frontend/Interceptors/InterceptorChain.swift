@@ -3,27 +3,23 @@ import NeedletailTransport
 
 package struct InterceptorChain {
   package var metrics: MetricsInterceptor
-  package var slowRequests: SlowRequestInterceptor
   package var limits: LimitsInterceptor
 
   @inline(__always)
   package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) {
     metrics.started(rpc, by: client)
-    slowRequests.started(rpc, by: client)
     limits.started(rpc, by: client)
   }
 
   @inline(__always)
   package mutating func admit(_ call: Call) throws(StatusError) {
     try metrics.admit(call)
-    try slowRequests.admit(call)
     try limits.admit(call)
   }
 
   @inline(__always)
-  package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
-    metrics.finished(call, outcome, connection)
-    slowRequests.finished(call, outcome, connection)
-    limits.finished(call, outcome, connection)
+  package mutating func finished(_ call: Call, _ outcome: Outcome) {
+    metrics.finished(call, outcome)
+    limits.finished(call, outcome)
   }
 }

@@ -34,7 +34,7 @@ package struct LimitsInterceptor: Interceptor {
   }
 
   @inline(__always)
-  package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
+  package mutating func finished(_ call: Call, _ outcome: Outcome) {
     if call.rpc.isWrite { writesInFlight &-= 1 }
   }
 }

@@ -40,14 +40,16 @@ package struct MetricsInterceptor: Interceptor {
   package mutating func started(_ rpc: RPC, by client: ClientAPIVersion) { metrics.countStarted(rpc, by: client) }
 
   @inline(__always)
-  package mutating func finished(_ call: Call, _ outcome: Outcome, _ connection: ConnectionPointer?) {
+  package mutating func finished(_ call: Call, _ outcome: Outcome) {
     metrics.countHandled(call.rpc, outcome.code)
     if call.startedAt_ns == batchStart_ns {
       let responding = Int(call.rpc.rawValue)
       responseCounts[responding] &+= 1
       if responding != method { method = method == MetricsInterceptor.none ? responding : MetricsInterceptor.several }
     } else {
-      metrics.handling(Int(call.rpc.rawValue)).record(batchStart_ns &- call.startedAt_ns, times: 1)
+      // As in etcd, a client's own delay does not count.
+      let took_ns = batchStart_ns &- call.startedAt_ns
+      metrics.handling(Int(call.rpc.rawValue)).record(took_ns &- min(took_ns, outcome.send_ns), times: 1)
     }
   }
 

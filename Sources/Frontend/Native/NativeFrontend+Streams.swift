@@ -18,7 +18,7 @@ extension NativeFrontend {
     }
     if rpc == .leaseKeepAlive, frame.header.isEndOfStream { return false }
     calls.start(rpc)
-    let call = Call(rpc, requestBytes: frame.body.count, startedAt_ns: calls.now_ns)
+    let call = Call(rpc, startedAt_ns: calls.now_ns)
     let streams = NativeStreams.made(for: connection)
     let responses = rpc != .leaseKeepAlive ? ResponseStream(address(&calls, connection, frame.header)) : nil
     let entry = NativeStreams.Entry(StreamState(rpc, startedAt_ns: calls.now_ns, responses: responses))

@@ -49,15 +49,23 @@ extension NativeFrontend {
     }
   }
 
-  /// Finishes waiting calls with an error. Without a connection, no responses are sent.
-  func fail(
-    _ calls: inout Calls, _ frames: UnsafeRawBufferPointer, _ error: StatusError,
-    _ connection: ConnectionPointer?
+  /// Finishes waiting calls with an error.
+  private func fail(
+    _ calls: inout Calls, _ frames: UnsafeRawBufferPointer, _ error: StatusError, _ connection: ConnectionPointer
   ) {
     var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
     while let frame = try? parser.next(), let rpc = RPC(method: frame.header.rawMethod) {
-      if let connection { sendError(error, connection, frame.header.rawMethod, stream: frame.header.stream) }
+      sendError(error, connection, frame.header.rawMethod, stream: frame.header.stream)
       calls.finish(Call(rpc, frame, startedAt_ns: calls.arrival_ns), error.code, connection)
+    }
+  }
+
+  /// Finishes waiting calls whose client gets no more responses.
+  func cancel(_ calls: inout Calls, _ frames: UnsafeRawBufferPointer, of client: ClientName) {
+    var parser = FrameParser(frames, side: .server, bodyLimit: bodyLimit)
+    while let frame = try? parser.next(), let rpc = RPC(method: frame.header.rawMethod) {
+      let record = calls.record(rpc, frame.body, client)
+      calls.finish(Call(rpc, frame, startedAt_ns: calls.arrival_ns), .cancelled, with: record)
     }
   }
 
@@ -79,7 +87,7 @@ extension NativeFrontend {
       guard served < frames.count else { return }
       let rest = UnsafeRawBufferPointer(rebasing: frames[served...])
       if connection.pointee.isFinishing, !connection.pointee.isProducing {
-        fail(&calls, rest, .cancelled, nil)
+        cancel(&calls, rest, of: connection.pointee.client.name)
       } else {
         calls.postpone(connection, rest)
       }

@@ -280,7 +280,7 @@ struct NativeFrontend: Frontend {
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ header: FrameHeader) -> ReplyAddress {
     let arrival_ns = calls.arrival_ns
     return calls.address(
-      connection, method: header.rawMethod, stream: header.stream, requestBytes: header.length, startedAt_ns: arrival_ns
+      connection, method: header.rawMethod, stream: header.stream, startedAt_ns: arrival_ns
     )
   }
 
@@ -295,6 +295,8 @@ struct NativeFrontend: Frontend {
     reply.isPatient = isPatient
     guard header.status != 0 else { return reply }
     reply.timeout_ms = header.status
+    // At its deadline, the call is finished with this copy of the address.
+    if !isPatient { reply.record = calls.deferred.nextNumber }
     openTicket = calls.deadlines.begin(reply, at_ns: reply.startedAt_ns &+ UInt64(header.status) &* 1_000_000)
     reply.ticket = openTicket
     return reply
@@ -333,7 +335,7 @@ struct NativeFrontend: Frontend {
     let flags = FrameFlags.response | FrameFlags.endOfStream
     let isSent = sendFrame(connection, address.method, flags, address.stream, status: status) { $0.append(body) }
     if !isSent { sendError(.outOfMemory, connection, address.method, stream: address.stream) }
-    calls.finish(address, status: status, responseBytes: body.count + FrameHeader.byteCount, connection)
+    calls.finish(address, status: status, responseBytes: body.count + FrameHeader.byteCount)
   }
 
   mutating func turn(_ calls: inout Calls, _ table: inout ConnectionTable) {
@@ -347,7 +349,7 @@ struct NativeFrontend: Frontend {
     for address in calls.deadlines.takeExpired(now_ns: calls.now_ns) {
       if address.isPatient { calls.server.cancel(address) } else { calls.server.stopReading(for: address) }
       guard let connection = table.find(slot: address.slot, generation: address.generation) else {
-        calls.finish(address, status: error.code.rawValue, responseBytes: 0, nil)
+        calls.finish(address, status: error.code.rawValue, responseBytes: 0)
         continue
       }
       table.touch(connection)
@@ -362,7 +364,7 @@ struct NativeFrontend: Frontend {
 extension Call {
   @inline(__always)
   init(_ rpc: RPC, _ frame: Frame, startedAt_ns: UInt64) {
-    self.init(rpc, requestBytes: frame.body.count, startedAt_ns: startedAt_ns, timeout_ms: frame.header.status)
+    self.init(rpc, startedAt_ns: startedAt_ns, timeout_ms: frame.header.status)
     body = frame.body
   }
 }

@@ -52,7 +52,7 @@ struct Leadership {
       leader = standing.leader
       if leader != Node.none { elected_ns = now_ns }
       let message = leader == Node.none ? "lost the leader" : "elected leader"
-      if logs { effects.log(.info, message, ["leader-id": hex(leader), "term": "\(standing.term)"]) }
+      if logs { effects.log(.info, message, ["leader-id": hex(leader), "term": standing.term]) }
     }
     var term: UInt64? = standing.role == .leader ? standing.term : nil
     if term != nil, term != ledTerm, !node.raft.hasAppliedOwnTerm { term = nil }

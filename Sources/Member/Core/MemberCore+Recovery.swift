@@ -110,8 +110,8 @@ extension MemberCore {
       "no leader can be elected. Start the unreachable voters, or repair the network. If they are lost or were removed, "
         + "start the survivor that has the highest last-term, and then last-index, once with --force-new-cluster",
       [
-        "voters": "\(voters.count)", "unreachable": missing.map(hex).joined(separator: ","),
-        "last-term": "\(node.entries.last.term)", "last-index": "\(node.entries.lastIndex)",
+        "voters": voters.count, "unreachable": missing.map(hex).joined(separator: ","),
+        "last-term": node.entries.last.term, "last-index": node.entries.lastIndex,
       ])
   }
 }

@@ -191,7 +191,7 @@ extension MemberCore {
       (isShortOfSpace || stall_ns > options.election_ns) && !membership.table.config.isAlone(identity.memberID)
     if isUnfit, !node.isUnfit, !isShortOfSpace {
       effects.log(
-        .warning, "disk stall: a write-ahead log write has not completed", ["took_ms": "\(stall_ns / 1_000_000)"])
+        .warning, "disk stall: a write-ahead log write has not completed", ["took_ms": stall_ns / 1_000_000])
     }
     if isUnfit != node.isUnfit { node.isUnfit = isUnfit }
     guard isUnfit, node.standing.role == .leader, let successor = successor(),

@@ -119,12 +119,14 @@ package struct MemberView: Equatable {
 
 package struct LogRecord: Sendable {
   package enum Level: Sendable { case debug, info, notice, warning, error }
+  /// The JSON log writes an integer as a number.
+  package typealias Fields = KeyValuePairs<String, any CustomStringConvertible & Sendable>
 
   package let level: Level
   package let message: String
-  package let fields: KeyValuePairs<String, String>
+  package let fields: Fields
 
-  init(_ level: Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
+  init(_ level: Level, _ message: String, _ fields: Fields = [:]) {
     (self.level, self.message, self.fields) = (level, message, fields)
   }
 }
@@ -150,7 +152,7 @@ package struct Effects {
     respond(to: address, status: error.code.rawValue, Array(error.message.utf8))
   }
 
-  mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
+  mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: LogRecord.Fields = [:]) {
     append(.log(LogRecord(level, message, fields)))
   }
 }

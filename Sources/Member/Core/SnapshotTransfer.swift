@@ -111,7 +111,7 @@ struct SnapshotTransfer {
       effects.log(.error, "cannot read a peer's snapshot", ["why": error.description])
       end(now_ns: now_ns, &effects)
     case .success(let last):
-      effects.log(.info, "fetched a snapshot", ["index": "\(last.index)"])
+      effects.log(.info, "fetched a snapshot", ["index": last.index])
       if let why = node.objection(toRescueWith: last) { return abort(why, now_ns, &effects) }
       guard node.beginInstall(of: last.index) else { return end(now_ns: now_ns, &effects) }
       phase = .installing(index: last.index)

@@ -41,7 +41,7 @@ package final class CommitPublisher {
     if applier.hasChangedUsers {
       let table = status.users.table
       report.changes.append(.auth(isEnabled: table.isEnabled))
-      let (isEnabled, revision) = ("\(table.isEnabled)", "\(table.revision)")
+      let (isEnabled, revision) = ("\(table.isEnabled)", table.revision)
       log(LogRecord(.info, "users or roles have changed", ["auth-enabled": isEnabled, "auth-revision": revision]))
     }
     if inbox.reports.post(report) { inbox.wake() }
@@ -117,7 +117,7 @@ package final class CommitPublisher {
     excess.installed()
     publishUsage()
     guard status.replica == nil else { return }
-    log(LogRecord(.info, "applied snapshot", ["index": "\(index)", "revision": "\(applier.revisions.through)"]))
+    log(LogRecord(.info, "applied snapshot", ["index": index, "revision": applier.revisions.through]))
   }
 
   /// Reports the end of the install to the core. If the store was replaced, it must be durable by now, because the log

@@ -77,7 +77,7 @@ struct BaseCopy {
     effects.append(.storePage(call, body, beginsCopyAt: keys == 0 ? revision : nil))
     if now_ns >= reported_ns + 5 * ReplicaTime.second {
       reported_ns = now_ns
-      effects.log(.info, "base copy in progress", ["copied-keys": "\(keys)", "remaining-keys": "\(page.remaining)"])
+      effects.log(.info, "base copy in progress", ["copied-keys": keys, "remaining-keys": page.remaining])
     }
     (isStoring, isComplete, nextKey) = (true, !page.hasMore, page.lastKey + [0])
     keys += UInt64(page.pairs)

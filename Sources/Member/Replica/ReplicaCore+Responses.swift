@@ -103,7 +103,7 @@ extension ReplicaCore {
   private mutating func announceLink(_ header: ResponseHeader) {
     endpoints.forgetProblems()
     let name = endpoints.name(of: endpoints.current)
-    effects.log(.info, "connected to the upstream", ["endpoint": name, "revision": "\(header.revision)"])
+    effects.log(.info, "connected to the upstream", ["endpoint": name, "revision": header.revision])
     if let calls = link?.openConnection(.calls) { _ = effects.send(.version, .status, [], on: calls) }
   }
 

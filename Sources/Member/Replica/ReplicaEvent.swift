@@ -179,7 +179,7 @@ struct ReplicaEffects {
     return send(kind, .watch, UpstreamRequest.watch([0] + Array(name.utf8), from: revision), on: connection)
   }
 
-  mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
+  mutating func log(_ level: LogRecord.Level, _ message: String, _ fields: LogRecord.Fields = [:]) {
     list.append(.log(LogRecord(level, message, fields)))
   }
 }

@@ -158,7 +158,7 @@ struct Replication {
     )
     let copy = BaseCopy(probed: probed, history: history, pageBytes: options.pageBytes, now_ns: now_ns)
     phase = .copying(copy)
-    effects.log(.notice, "taking a base copy of the upstream", ["revision": "\(copy.revision)", "why": why])
+    effects.log(.notice, "taking a base copy of the upstream", ["revision": copy.revision, "why": why])
   }
 
   private mutating func watch(
@@ -302,7 +302,7 @@ struct Replication {
     {
       return .stale(why: "the watch keeps having gaps, and does not catch up")
     }
-    effects.log(.info, "resuming the watch after a gap", ["expected": "\(expected)", "got": "\(got)"])
+    effects.log(.info, "resuming the watch after a gap", ["expected": expected, "got": got])
     return .idle
   }
 
@@ -366,7 +366,7 @@ struct Replication {
     // The revisions since the copy began are no reason for another one.
     (backlog, copies, hasReconnected) = (EventBacklog(applied: copy.revision), copies + 1, false)
     (upstreamCompacted, stalledAt, shortestGap) = (0, nil, nil)
-    effects.log(.notice, "installed a base copy", ["revision": "\(copy.revision)", "keys": "\(copy.keys)"])
+    effects.log(.notice, "installed a base copy", ["revision": copy.revision, "keys": copy.keys])
     restart(isObsolete ? Self.restored : .idle, &effects)
   }
 

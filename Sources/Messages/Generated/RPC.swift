@@ -267,18 +267,6 @@ package enum RPC: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// True where another thread answers later.
-  @inlinable package var isDeferred: Bool {
-    switch self {
-    case .put, .deleteRange, .txn, .compact, .leaseGrant, .leaseRevoke, .leaseKeepAlive, .leaseTimeToLive, .leaseLeases,
-      .snapshot, .alarm, .hash, .hashKV, .defragment, .lock, .unlock, .campaign, .proclaim, .leader, .resign,
-      .authEnable, .authDisable, .authenticate, .userAdd, .userDelete, .userChangePassword, .userGrantRole,
-      .userRevokeRole, .roleAdd, .roleDelete, .roleGrantPermission, .roleRevokePermission:
-      true
-    default: false
-    }
-  }
-
   /// Who may make the call while authentication is enabled.
   package var access: RPCAccess {
     switch self {

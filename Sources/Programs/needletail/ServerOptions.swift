@@ -26,7 +26,7 @@ struct ServerOptions: Sendable {
   var rangeTimeouts = RangeTimeouts()
   var hugePages = HugePages.Setting.auto
   var headSearch = HeadSearch.auto
-  var slowRequest_ms: UInt64 = 300
+  var slowRequest_ns: UInt64 = 300_000_000
   var stop_ms: Int32 = 5_000
   /// The limit for all reactors together. With 0, each reactor has its own default.
   var connectionsMax = 0

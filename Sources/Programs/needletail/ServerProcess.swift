@@ -33,7 +33,7 @@ struct ServerProcess {
       "starting",
       metadata: [
         "name": "\(configuration.name)", "data-dir": "\(configuration.dataDirectory)", "version": "\(Version.program)",
-        "reactors": "\(options.reactors.count)",
+        "reactors": .number(options.reactors.count),
       ])
     if options.headSearch == .scalar, nt_search_one_by_one(1) == 0 {
       logger.warning("--experimental-head-search has no effect: this CPU supports only one search method")
@@ -69,7 +69,7 @@ struct ServerProcess {
       peerSecurity: memberSecurity?.rules)
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
-      requestBytesMax: options.node.requestLimit, slowRequest_ms: options.slowRequest_ms,
+      requestBytesMax: options.node.requestLimit, slowRequest_ns: options.slowRequest_ns,
       http2: options.http2, http: httpOptions(reactors), rangeTimeouts: options.rangeTimeouts,
       usesCertificates: configuration.users.usesCertificates, metricsPage: page.render)
     try memberSecurity?.start()
@@ -144,7 +144,7 @@ struct ServerProcess {
   }
 
   private func announceQuota() {
-    let size: Logger.Metadata = ["quota-size-bytes": "\(quotaBytes)"]
+    let size: Logger.Metadata = ["quota-size-bytes": .number(quotaBytes)]
     guard quotaBytes >= 0 else { return logger.info("disabled backend quota", metadata: size) }
     guard options.node.quota.configuredBytes > 0 else {
       return logger.info("enabled backend quota with default value", metadata: size)
@@ -152,7 +152,7 @@ struct ServerProcess {
     if quotaBytes > QuotaOptions.suggestedBytesMax {
       logger.warning(
         "quota exceeds the maximum value",
-        metadata: size.merging(["quota-maximum-size-bytes": "\(QuotaOptions.suggestedBytesMax)"]) { $1 })
+        metadata: size.merging(["quota-maximum-size-bytes": .number(QuotaOptions.suggestedBytesMax)]) { $1 })
     }
     logger.info("enabled backend quota", metadata: size)
   }
@@ -161,11 +161,11 @@ struct ServerProcess {
     let (asked, limit) = (configuration.configuredRequestBytes, options.node.requestLimit)
     guard asked > Configuration.requestBytesRecommended else { return }
     let size: Logger.Metadata = [
-      "max-request-bytes": "\(asked)", "recommended-request-bytes": "\(Configuration.requestBytesRecommended)",
+      "max-request-bytes": .number(asked), "recommended-request-bytes": .number(Configuration.requestBytesRecommended),
     ]
     logger.warning("exceeded recommended request limit", metadata: size)
     guard asked > limit else { return }
-    logger.warning("--max-request-bytes is above the supported maximum", metadata: ["effective-bytes": "\(limit)"])
+    logger.warning("--max-request-bytes is above the supported maximum", metadata: ["effective-bytes": .number(limit)])
   }
 
   private func announceHugePages(_ database: Database) {
@@ -203,13 +203,13 @@ struct ServerProcess {
     if connectionsMax < options.connectionsMax {
       logger.warning(
         "the limit of open files allows fewer connections than --max-connections: raise `ulimit -n` or LimitNOFILE=",
-        metadata: ["connections-max": "\(connectionsMax)", "wanted": "\(options.connectionsMax)"])
+        metadata: ["connections-max": .number(connectionsMax), "wanted": .number(options.connectionsMax)])
     }
     logger.info(
       "ready to serve client requests",
       metadata: [
-        "connections-max": "\(connectionsMax)",
-        "reactors": "\(transports.count)", "transport": "\(transports.first ?? "")",
+        "connections-max": .number(connectionsMax),
+        "reactors": .number(transports.count), "transport": "\(transports.first ?? "")",
         "listen-client-urls": "\(ServerProcess.text(served.clients))",
       ])
     for text in served.clients.flatMap(\.texts) {

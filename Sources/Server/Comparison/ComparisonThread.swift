@@ -105,13 +105,13 @@ package final class ComparisonThread: Service, @unchecked Sendable {
       logger.error(
         "found different hash values from remote peer",
         metadata: [
-          "local-member-id": "\(hex(id))", "remote-peer-id": "\(hex(member))", "revision": "\(own.hashRevision)",
+          "local-member-id": "\(hex(id))", "remote-peer-id": "\(hex(member))", "revision": .number(own.hashRevision),
         ])
     }
     if different.isEmpty {
       logger.info(
         "initial corruption checking passed; no corruption",
-        metadata: ["number-of-peers-checked": "\(comparison.checkedCount)"])
+        metadata: ["number-of-peers-checked": .number(comparison.checkedCount)])
     }
     return different
   }
@@ -123,7 +123,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     guard waitForConfirmation(), isLeading, let latest = state() else { return }
     raiseCorruptAlarm(comparison.ahead(of: latest), "a member is ahead of its leader", latest)
     logger.info(
-      "finished peer corruption check", metadata: ["number-of-peers-checked": "\(comparison.checkedCount)"])
+      "finished peer corruption check", metadata: ["number-of-peers-checked": .number(comparison.checkedCount)])
   }
 
   /// False if no quorum confirms this member's leadership in time.
@@ -148,7 +148,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     logger.info(
       "finished compaction hash check",
       metadata: [
-        "number-of-peers-checked": "\(comparison.checkedCount)", "compact-revision": "\(own.compactRevision)",
+        "number-of-peers-checked": .number(comparison.checkedCount), "compact-revision": .number(own.compactRevision),
       ])
   }
 
@@ -158,7 +158,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     for member in members {
       logger.error(
         "found data inconsistency with peers",
-        metadata: ["why": "\(why)", "remote-peer-id": "\(hex(member))", "revision": "\(own.hashRevision)"])
+        metadata: ["why": "\(why)", "remote-peer-id": "\(hex(member))", "revision": .number(own.hashRevision)])
       guard !status.alarms.list.contains(Alarm(.corrupt, member: member)) else { continue }
       let alarm = AlarmMember(memberID: member, alarm: Int32(bitPattern: Alarm.Kind.corrupt.rawValue))
       AlarmRequest(.activate, alarm).encoded().withUnsafeBytes { body in

@@ -36,7 +36,7 @@ package struct LineLog: LogHandler {
     case .json:
       line = "{\"level\":\"\(LineLog.name(event.level))\",\"ts\":\"\(LineLog.time())\",\"msg\":"
       line += "\(event.message)".jsonQuoted
-      for (key, value) in all { line += ",\(key.jsonQuoted):\("\(value)".jsonQuoted)" }
+      for (key, value) in all { line += ",\(key.jsonQuoted):\(LineLog.json(value))" }
       line += "}"
     }
     line += "\n"
@@ -44,6 +44,10 @@ package struct LineLog: LogHandler {
     line.withUTF8 { text in
       for output in outputs { _ = write(output, text.baseAddress, text.count) }
     }
+  }
+
+  private static func json(_ value: Logger.MetadataValue) -> String {
+    if case .stringConvertible(let number as any BinaryInteger) = value { "\(number)" } else { "\(value)".jsonQuoted }
   }
 
   private static func name(_ level: Logger.Level) -> String {

@@ -14,6 +14,6 @@ extension Logger {
       }
     log(
       level: level, "\(record.message)",
-      metadata: Metadata(record.fields.map { ($0.key, .string($0.value)) }) { _, last in last })
+      metadata: Metadata(record.fields.map { ($0.key, .stringConvertible($0.value)) }) { _, last in last })
   }
 }

@@ -15,6 +15,10 @@ extension Metric {
       replica, process,
     ].joined())
 
+  private static let serverErrors: [StatusCode] = [
+    .unknown, .deadlineExceeded, .resourceExhausted, .failedPrecondition, .internal, .unavailable, .dataLoss,
+  ]
+
   private static let requests: [Metric] = [
     Metric("grpc_server_started_total", .counter, "Requests started, by method.") { page in
       RPC.allCases.map { rpc in
@@ -25,7 +29,10 @@ extension Metric {
       RPC.allCases.flatMap { rpc in
         StatusCode.allCases.compactMap { code in
           let count = page.handled(rpc, code)
-          guard count > 0 || code == .ok else { return nil }
+          // `rate()` misses the errors that create a series, so those that etcd's alerts select begin at 0.
+          guard count > 0 || code == .ok || (rpc.service == RPC.range.service && serverErrors.contains(code)) else {
+            return nil
+          }
           return ("grpc_code=\"\(code.name)\",\(MetricsPage.labels(rpc))", .count(count))
         }
       }
@@ -41,7 +48,10 @@ extension Metric {
         }
       }
     },
-    Metric("grpc_server_handling_seconds", .histogram, "Latency from request arrival to response.") { page in
+    Metric(
+      "grpc_server_handling_seconds", .histogram,
+      "Latency from request arrival to response, without waits for the client."
+    ) { page in
       guard page.showsHandlingTimes else { return nil }
       return RPC.allCases.compactMap { rpc in
         var sum = LatencySum()

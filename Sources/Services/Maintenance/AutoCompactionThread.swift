@@ -111,7 +111,7 @@ package final class AutoCompactionThread: WorkerService {
         logger.warning("automatic compaction failed", metadata: ["why": "\(rejection)"])
       } else {
         schedule.proposed(wanted)
-        logger.info("compacting", metadata: ["revision": "\(wanted)", "current": "\(revision)"])
+        logger.info("compacting", metadata: ["revision": .number(wanted), "current": .number(revision)])
       }
     }
   }

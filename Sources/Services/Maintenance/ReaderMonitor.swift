@@ -63,7 +63,7 @@ package final class ReaderMonitor: @unchecked Sendable {
     guard age_ms >= nextWarning_ms else { return }
     nextWarning_ms = age_ms + warningAge_ms
     var fields: Logger.Metadata = [
-      "age_s": "\(age_ms / 1000)", "transaction": "\(oldest.transaction)", "held_bytes": "\(oldest.heldBytes)",
+      "age_s": .number(age_ms / 1000), "transaction": "\(oldest.transaction)", "held_bytes": .number(oldest.heldBytes),
     ]
     if let process = oldest.process { fields["pid"] = "\(process)" }
     logger?.warning(

@@ -139,7 +139,7 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
       case .shrunk:
         logger.notice(
           "returned free space to the file system",
-          metadata: ["before": "\(report.before)", "after": "\(report.after)"])
+          metadata: ["before": .number(report.before), "after": .number(report.after)])
         return nil
       case .compact: return nil
       case .needed: return Self.isNeeded

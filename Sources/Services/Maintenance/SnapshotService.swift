@@ -157,7 +157,7 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     sessions[id] = nil
     logger.warning(
       "dropped a snapshot: its client stopped reading",
-      metadata: ["snapshot": "\(String(id, radix: 16))", "bytes": "\(session.stream.position)"])
+      metadata: ["snapshot": "\(String(id, radix: 16))", "bytes": .number(session.stream.position)])
   }
 
   private func serve(_ job: Job) {
@@ -196,8 +196,8 @@ package final class SnapshotService: WorkerService, @unchecked Sendable {
     logger.info(
       "snapshot started",
       metadata: [
-        "snapshot": "\(String(stream.header.snapshotID, radix: 16))", "revision": "\(stream.header.store.revision)",
-        "entries": "\(stream.header.entries)",
+        "snapshot": "\(String(stream.header.snapshotID, radix: 16))", "revision": .number(stream.header.store.revision),
+        "entries": .number(stream.header.entries),
       ])
     return session
   }

@@ -27,6 +27,8 @@ package final class StreamDelivery: @unchecked Sendable {
   static let framing = 16
 
   package private(set) var items: [Item] = []
+  /// Streams whose clients have stopped reading. Only the reactor knows their addresses.
+  package internal(set) var unreadStreams: [ReplyAddress] = []
   private var heads = OutBuffer()
 
   init() {}

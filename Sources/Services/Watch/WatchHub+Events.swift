@@ -118,7 +118,23 @@ extension WatchHub {
     }
     stream.isPaused = true
     figures.pausedStreams.wrappingAdd(1, ordering: .relaxed)
+    stream.reportAt_ns = clock() + options.unread_ms * 1_000_000
+    nextReport_ns = min(nextReport_ns, stream.reportAt_ns)
     return true
+  }
+
+  /// It visits all streams, so it runs at most once a second.
+  func reportUnreadStreams() {
+    let now_ns = clock()
+    guard now_ns >= nextReport_ns else { return }
+    nextReport_ns = .max
+    for stream in streams.open.values where stream.reportAt_ns != .max {
+      if stream.reportAt_ns <= now_ns {
+        stream.reportAt_ns = .max
+        delivery(for: stream).unreadStreams.append(stream.responses.address)
+      }
+      nextReport_ns = min(nextReport_ns, max(stream.reportAt_ns, now_ns + 1_000_000_000))
+    }
   }
 
   func pauseForSharedBudget(_ stream: WatchStream) {
@@ -141,7 +157,7 @@ extension WatchHub {
   }
 
   private func goOn(_ stream: WatchStream) {
-    stream.isPaused = false
+    (stream.isPaused, stream.reportAt_ns) = (false, .max)
     stream.responses.resume()
     figures.pausedStreams.wrappingSubtract(1, ordering: .relaxed)
     unpark(stream)

@@ -41,7 +41,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   private let store: Store
   private let status: NodeStatus
   /// Monotonic nanoseconds.
-  private let clock: @Sendable () -> UInt64
+  let clock: @Sendable () -> UInt64
   private let latch: Latch
   let worker = Worker<Message>("watch")
   private let catchUpThread: CatchUpThread
@@ -56,6 +56,8 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   @exclusivity(unchecked) var budget: WatchBudget
   var authorizer: WatchAuthorizer
   private var outbox: WatchOutbox
+  /// No stream has an earlier `reportAt_ns`.
+  var nextReport_ns = UInt64.max
   /// Whether changes are captured, and `through` and the ring are valid. False while there are no watchers.
   private(set) var isActive = false
   private var reader: ReaderHandle?
@@ -121,6 +123,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     resumeAfterFragments()
     respondToProgress()
     notifyProgress()
+    if nextReport_ns != .max { reportUnreadStreams() }
     if let job = catchUp.beginRead(membersMax: options.membersPerRead, compacted: { compactedRevision }) {
       catchUpThread.read(job)
     }
@@ -142,7 +145,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   /// The thread waits at most until the next progress notification, and not at all while watchers remain to be removed.
   private var wakeDeadline_ns: UInt64 {
     guard !synced.hasStale, streams.closing.isEmpty else { return 0 }
-    return budget.hasWaiters ? min(progress.due_ns, clock() + 50_000_000) : progress.due_ns
+    return min(progress.due_ns, nextReport_ns, budget.hasWaiters ? clock() + 50_000_000 : .max)
   }
 
   private func handle(_ message: Message) {

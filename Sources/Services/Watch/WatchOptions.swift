@@ -28,6 +28,8 @@ package struct WatchOptions: Sendable {
   package var joinBytes = 256 << 10
   /// The interval of progress notifications for idle watchers that request them. Jitter adds up to a tenth.
   package var progress_ms: UInt64 = 600_000
+  /// A stream that has used up its own budget for this long is logged.
+  package var unread_ms: UInt64 = 10_000
   /// The most watchers across all streams. `keyBytesMax` limits the total size of their keys.
   package var watchersMax = 1 << 20
   /// The most watchers across the streams of one connection.

@@ -121,6 +121,8 @@ final class WatchStream: @unchecked Sendable {
   /// The total since the stream opened.
   var postedBytes = 0
   var isPaused = false
+  /// When its client is reported for not reading, if the stream is still paused then.
+  var reportAt_ns = UInt64.max
   /// Whether the stream waits for the shared budget.
   var waitsForSharedBudget = false
   /// The watch whose revision has been partly sent. Nothing else may be sent until it is complete: etcd's client merges

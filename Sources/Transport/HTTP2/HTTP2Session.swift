@@ -350,9 +350,18 @@ package struct HTTP2Session {
   package func discardInput(_ stream: HTTP2StreamPointer) {
     state.pointee.waitingBytes -= stream.pointee.waitingBytes
     if _slowPath(stream.pointee.reservedBytes != 0) { endReservation(stream) }
-    stream.pointee.inputStart = 0
-    stream.pointee.input.removeAll()
     if _slowPath(stream.pointee.input.capacity > 4 << 10) { stream.pointee.input.free() }
+    if _fastPath(stream.pointee.pending.isEmpty) { stream.pointee.input.removeAll() }
+    stream.pointee.inputStart = stream.pointee.input.count
+  }
+
+  /// The message of a pending call, for the log. It is empty if it was compressed, or was large and has been discarded.
+  package func pendingMessage(_ stream: HTTP2StreamPointer) -> UnsafeRawBufferPointer {
+    let bytes = stream.pointee.input.bytes
+    guard bytes.count >= GRPCPrefix.byteCount, bytes[0] == 0, let start = bytes.baseAddress else {
+      return UnsafeRawBufferPointer(start: nil, count: 0)
+    }
+    return UnsafeRawBufferPointer(rebasing: bytes.dropFirst(GRPCPrefix.byteCount).prefix(GRPCPrefix.length(start)))
   }
 
   /// The path of a request that has no route.

@@ -16,6 +16,7 @@ extension ConnectionTable {
     inner.initialize(to: ReactorConnection(descriptor: -1, slot: slot, generation: generation, limits: limits))
     inner.pointee.flags.insert(isOverLimit ? [.inner, .overLimit] : .inner)
     (inner.pointee.source, inner.pointee.outer) = (outer.pointee.source, outer)
+    inner.pointee.client.name.address = outer.pointee.client.name.address
     outer.pointee.innerCount += 1
     return inner
   }

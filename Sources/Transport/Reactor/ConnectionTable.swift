@@ -75,8 +75,8 @@ package struct ConnectionTable {
   /// its limit, or if the slots reserved for rejections are full too.
   mutating func open(_ accepted: AcceptedSocket) -> ConnectionPointer? {
     let descriptor = accepted.descriptor
-    let source = nt_peer_source(descriptor)
-    guard !slots.isFull, !isStopping, admit(source) else {
+    let address = PeerAddress(of: descriptor)
+    guard !slots.isFull, !isStopping, admit(address.source) else {
       reject(descriptor)
       group.release(index)
       return nil
@@ -86,7 +86,7 @@ package struct ConnectionTable {
     let connection = slots[slot]
     connection.initialize(
       to: ReactorConnection(descriptor: descriptor, slot: slot, generation: generation, limits: limits))
-    connection.pointee.source = source
+    (connection.pointee.source, connection.pointee.client.name.address) = (address.source, address)
     connection.pointee.deadline_ms = now_ms + limits.greeting_ms
     if isMemoryShort { connection.pointee.limitBacklog(to: backlogLimit) }
     if isOverLimit {
@@ -208,6 +208,12 @@ package struct ConnectionTable {
   package mutating func takeDead() -> ConnectionPointer? { lists.takeDead(slots) }
 
   // MARK: - Input
+
+  @inline(__always)
+  func countReceived(_ count: Int, on connection: ConnectionPointer) {
+    counters.add(.receivedBytes, count)
+    connection.pointee.receivedTotal &+= count
+  }
 
   /// The bytes to decode: the chunk itself, or the buffered input with the chunk appended.
   @usableFromInline

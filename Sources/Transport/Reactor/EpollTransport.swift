@@ -127,7 +127,7 @@ package struct EpollTransport: Transport {
       arrivals[arrivalCount] = (connection, arenaUsed, n)
       arrivalCount &+= 1
       arenaUsed = (arenaUsed &+ n &+ 63) & ~63
-      table.counters.add(.receivedBytes, n)
+      table.countReceived(n, on: connection)
     } else if n == 0 {
       connection.pointee.flags.insert(.peerFinished)
       arrivals[arrivalCount] = (connection, arenaUsed, 0)

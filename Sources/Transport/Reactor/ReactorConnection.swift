@@ -98,6 +98,7 @@ package struct ReactorConnection {
   var sent = 0
   /// All bytes that the socket has accepted.
   var sentTotal = 0
+  var receivedTotal = 0
   /// The size of the values that `output` refers to without a copy. Nonzero only while the handler serves the
   /// connection.
   @usableFromInline package internal(set) var referencedBytes = 0
@@ -133,11 +134,13 @@ package struct ReactorConnection {
   var interest: UInt32 = 0
   /// The TLS state, which this record retains. Nil for a plaintext connection.
   var secure: Unmanaged<SecureConnection>?
-  /// The key for per-address limits: the peer's IPv4 address or IPv6 network. 0 for unix sockets and ::1.
+  /// See `PeerAddress.source`.
   package internal(set) var source: UInt64 = 0
   /// The connection that carries this inner connection. Nil once the outer connection has closed.
   var outer: ConnectionPointer?
   var innerCount: Int32 = 0
+  /// It is last, because a get does not touch it.
+  package internal(set) var client = ClientActivity()
 
   /// The socket for queries about the client. Not for sending.
   var socket: Int32 { outer?.pointee.descriptor ?? descriptor }
@@ -302,14 +305,6 @@ package struct ReactorConnection {
   package var localPath: String {
     withUnsafeTemporaryAllocation(of: CChar.self, capacity: 128) { text in
       guard let start = text.baseAddress, nt_local_path(socket, start, 128) > 0 else { return "" }
-      return String(cString: start)
-    }
-  }
-
-  /// The peer's address as text, for logs. Makes a system call.
-  package var peerName: String {
-    withUnsafeTemporaryAllocation(of: CChar.self, capacity: 96) { text in
-      guard let start = text.baseAddress, nt_peer_name(socket, start, 96) >= 0 else { return "?" }
       return String(cString: start)
     }
   }

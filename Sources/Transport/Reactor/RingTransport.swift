@@ -215,7 +215,7 @@ package struct RingTransport: Transport {
       if n > 0 && hasBuffer { return receivedEncrypted(connection, buffer, n) }
     }
     if _fastPath(n > 0 && hasBuffer) {
-      table.counters.add(.receivedBytes, n)
+      table.countReceived(n, on: connection)
       let chunk = UnsafeRawBufferPointer(start: nt_ring_buffer(ring, UInt32(buffer)), count: n)
       return Arrival(connection: connection, chunk: chunk, buffer: buffer)
     }
@@ -233,7 +233,7 @@ package struct RingTransport: Transport {
   /// Decrypts a received buffer and returns it to the ring at once, because the plaintext is stored elsewhere.
   @inline(never)
   private mutating func receivedEncrypted(_ connection: ConnectionPointer, _ buffer: Int32, _ count: Int) -> Arrival? {
-    table.counters.add(.receivedBytes, count)
+    table.countReceived(count, on: connection)
     defer { giveBack(buffer) }
     return table.decrypted(
       connection, UnsafeRawBufferPointer(start: nt_ring_buffer(ring, UInt32(buffer)), count: count))

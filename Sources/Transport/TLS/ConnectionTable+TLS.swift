@@ -238,7 +238,7 @@ extension ConnectionTable {
   }
 
   private func report(_ connection: ConnectionPointer, _ secure: SecureConnection, _ failure: TLSFailure) {
-    group.secure?.report(secure.listener.endpoint, connection.pointee.peerName, failure)
+    group.secure?.report(secure.listener.endpoint, connection.pointee.client.name.address.description, failure)
   }
 
   /// Fails a handshake whose deadline has expired.

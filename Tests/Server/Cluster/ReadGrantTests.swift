@@ -67,7 +67,9 @@ private struct Grantor {
       leader.pass(to: ms)
       leader.grants.measure(quorum: quorum, committed: 9, now_ns: ns(ms), &effects)
     }
-    let holders = effects.list.compactMap { if case .log(let record) = $0 { record.fields[0].value } else { nil } }
+    let holders = effects.list.compactMap {
+      if case .log(let record) = $0 { record.fields[0].value.description } else { nil }
+    }
     #expect(holders == (quorum == 10 ? ["2"] : []))
   }
 

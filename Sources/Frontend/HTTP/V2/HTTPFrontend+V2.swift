@@ -168,7 +168,7 @@ extension HTTPFrontend {
   }
 
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: V2Exchange) -> ReplyAddress {
-    calls.address(connection, method: 0, stream: exchange.number, requestBytes: 0, startedAt_ns: exchange.startedAt_ns)
+    calls.address(connection, method: 0, stream: exchange.number, startedAt_ns: exchange.startedAt_ns)
   }
 
   // MARK: - Responses

@@ -76,6 +76,18 @@ extension Flag {
     }
   }
 
+  /// A positive duration.
+  init(_ name: String, nanoseconds destination: Destination<UInt64>, aliases: [String], _ help: String, traits: Traits)
+  {
+    let standard = Flag.duration(ms: ServerOptions.standard[keyPath: destination] / 1_000_000)
+    self.init(name, .duration, standard, aliases: aliases, help, traits: traits) { text, options throws(FlagError) in
+      guard let time = GoDuration(text)?.nanoseconds, time > 0 else {
+        throw FlagError(description: "--\(name) takes a duration such as 500ms or 10m, not '\(text)'")
+      }
+      options[keyPath: destination] = UInt64(time)
+    }
+  }
+
   static func choice<Value: RawRepresentable<String> & CaseIterable>(
     _ text: String, for name: String
   ) throws(FlagError) -> Value {

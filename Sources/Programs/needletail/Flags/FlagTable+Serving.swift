@@ -137,7 +137,7 @@ extension FlagTable {
         "warning-apply-duration", milliseconds: \.node.apply.slow_ms, aliases: ["experimental-warning-apply-duration"],
         "Log and count commits that take longer than this.", traits: .defaultWhenZero),
       Flag(
-        "warning-unary-request-duration", milliseconds: \.slowRequest_ms,
+        "warning-unary-request-duration", nanoseconds: \.slowRequest_ns,
         aliases: ["experimental-warning-unary-request-duration"], "Log requests that take longer than this.",
         traits: .defaultWhenZero),
       Flag(
