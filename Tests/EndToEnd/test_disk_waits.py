@@ -2,7 +2,9 @@
 
 import base64
 import json
+import re
 import shutil
+import time
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 
@@ -130,6 +132,19 @@ def test_a_cold_read_waits_alone(cold, connect, name):
     assert is_equal
     assert cold.metric("wait_duration_seconds_count") >= cold.metric("waits_total") == waits + 1
     assert cold.metric("wait_duration_seconds_sum") > 0
+
+
+@each_protocol
+@pytest.mark.parametrize("name", ["get", "large-range", "large-transaction"])
+def test_the_log_names_the_wait_for_the_disk(cold, connect, name):
+    with closing(connect(cold.node)) as connection:
+        with cold.stalled():
+            streams = connection.submit([READS[name]])
+            cold.await_waiting(1)
+            time.sleep(0.4)
+        connection.collect(streams)
+    line = wait_for("the line", lambda: re.search(r"slow request .* disk_ms=(\d+) .* key=m/0[15]000 .*", cold.node.output()))
+    assert int(line[1]) >= 398 and "quorum_ms" not in line[0]
 
 
 def test_reads_end_although_their_pages_never_stay(written, launcher):

@@ -9,7 +9,11 @@ def is_on_disk(directory: Path | str) -> bool:
 
 
 def slow_disk(directory: Path | str) -> dict[str, str]:
+    return preloaded(directory, "slow-disk")
+
+
+def preloaded(directory: Path | str, name: str) -> dict[str, str]:
     """The variable that preloads the library."""
-    library = Path(directory, "slow-disk.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).parents[1] / "slow-disk.c"], check=True)
+    library = Path(directory, f"{name}.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).parents[1] / f"{name}.c"], check=True)
     return {"LD_PRELOAD": str(library)}
