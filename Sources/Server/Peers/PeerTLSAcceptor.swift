@@ -3,6 +3,7 @@
 import CNeedletail
 import Glibc
 import NeedletailThreads
+import NeedletailTransport
 
 final class PeerTLSAcceptor: Sendable {
   private struct PendingHandshake {
@@ -41,13 +42,13 @@ final class PeerTLSAcceptor: Sendable {
       thread.detach()
     } catch {
       guests.withLock { $0.all[number] = nil }
-      security.report(PeerTLSAcceptor.name(connection.descriptor), "\(error)")
+      security.report(PeerAddress(of: connection.descriptor).description, "\(error)")
     }
   }
 
   private func admit(_ descriptor: Int32) -> UInt64? {
     let guest = PendingHandshake(
-      descriptor: descriptor, source: nt_peer_source(descriptor), since_ns: monotonicNanoseconds())
+      descriptor: descriptor, source: PeerAddress(of: descriptor).source, since_ns: monotonicNanoseconds())
     return guests.withLock { guests in
       let ofSource = guests.all.filter { $0.value.source == guest.source }
       let crowd = ofSource.count >= PeerTLSAcceptor.handshakesPerSourceMax ? ofSource : guests.all
@@ -71,15 +72,9 @@ final class PeerTLSAcceptor: Sendable {
       connection.cipher = try security.welcome(connection.descriptor)
       return true
     } catch {
-      security.report(PeerTLSAcceptor.name(connection.descriptor), error.description)
+      security.report(PeerAddress(of: connection.descriptor).description, error.description)
       PeerHandshake(connection.descriptor).linger()
       return false
     }
-  }
-
-  private static func name(_ descriptor: Int32) -> String {
-    var text = [CChar](repeating: 0, count: 128)
-    let count = Int(nt_peer_name(descriptor, &text, Int32(text.count)))
-    return String(decoding: text.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 }

@@ -222,36 +222,6 @@ static inline void nt_eventfd_signal(int fd) {
   }
 }
 
-/// The other end as text: address:port, a path, or "unix". Returns its length.
-static inline int nt_peer_name(int fd, char *_Nonnull text, int size) {
-  struct sockaddr_storage address;
-  socklen_t length = sizeof address;
-  char host[INET6_ADDRSTRLEN] = "?";
-  if (getpeername(fd, (struct sockaddr *)&address, &length) < 0) return snprintf(text, (size_t)size, "gone");
-  if (address.ss_family == AF_INET) {
-    struct sockaddr_in *v4 = (struct sockaddr_in *)&address;
-    inet_ntop(AF_INET, &v4->sin_addr, host, sizeof host);
-    return snprintf(text, (size_t)size, "%s:%d", host, ntohs(v4->sin_port));
-  }
-  if (address.ss_family == AF_INET6) {
-    struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)&address;
-    inet_ntop(AF_INET6, &v6->sin6_addr, host, sizeof host);
-    return snprintf(text, (size_t)size, "[%s]:%d", host, ntohs(v6->sin6_port));
-  }
-  return snprintf(text, (size_t)size, "unix");
-}
-
-/// Identifies the peer's network: its IPv4 address, or the first half of its IPv6 address. All unix sockets give 0.
-static inline uint64_t nt_peer_source(int fd) {
-  struct sockaddr_storage address;
-  socklen_t length = sizeof address;
-  uint64_t source = 0;
-  if (getpeername(fd, (struct sockaddr *)&address, &length) < 0) return 0;
-  if (address.ss_family == AF_INET) return 1ull << 32 | ((struct sockaddr_in *)&address)->sin_addr.s_addr;
-  if (address.ss_family == AF_INET6) memcpy(&source, &((struct sockaddr_in6 *)&address)->sin6_addr, sizeof source);
-  return source;
-}
-
 /// Monotonic clock in nanoseconds.
 static inline uint64_t nt_nanoseconds(void) {
   struct timespec t;
