@@ -2,7 +2,9 @@
 // of them.
 
 /// A trivial struct. The empty value belongs to a call that has just arrived.
+@frozen @usableFromInline
 package struct CallPast: Sendable {
+  @frozen @usableFromInline
   package enum Wait: UInt8, CaseIterable, Sendable {
     /// For the confirmation of a ReadIndex round.
     case quorum
@@ -16,26 +18,27 @@ package struct CallPast: Sendable {
   }
 
   /// When the call arrived; 0 in the empty value.
-  package var since_ns: UInt64
+  @usableFromInline package var since_ns: UInt64
   /// The wait whose time has not been added yet. `.quorum` stands for the whole wait for `ticket`.
-  package var awaited: Wait?
+  @usableFromInline package var awaited: Wait?
   /// The call's ticket at the `ReadGate`, if it has taken one.
-  package var ticket: UInt64 = 0
+  @usableFromInline package var ticket: UInt64 = 0
   /// The call has passed ReadIndex, or has been found not to need it.
-  package var isConfirmed = false
-  package var diskWaits: UInt8 = 0
+  @usableFromInline package var isConfirmed = false
+  @usableFromInline package var diskWaits: UInt8 = 0
   /// They saturate after 71 minutes.
-  private var times_us: (quorum: UInt32, apply: UInt32, disk: UInt32, queue: UInt32, send: UInt32) = (0, 0, 0, 0, 0)
+  @usableFromInline
+  var times_us: (quorum: UInt32, apply: UInt32, disk: UInt32, queue: UInt32, send: UInt32) = (0, 0, 0, 0, 0)
 
-  @inline(__always) package init(since_ns: UInt64 = 0) { self.since_ns = since_ns }
+  @inlinable package init(since_ns: UInt64 = 0) { self.since_ns = since_ns }
 
   package init(since_ns: UInt64, ticket: UInt64) {
     (self.since_ns, self.ticket, awaited) = (since_ns, ticket, .quorum)
   }
 
-  @inline(__always) package var isEmpty: Bool { since_ns == 0 }
+  @inlinable package var isEmpty: Bool { since_ns == 0 }
 
-  @inline(__always) package func time_ns(_ wait: Wait) -> UInt64 { UInt64(self[wait]) &* 1_000 }
+  @inlinable package func time_ns(_ wait: Wait) -> UInt64 { UInt64(self[wait]) &* 1_000 }
 
   package mutating func add(_ wait: Wait, ns: UInt64) { self[wait] = UInt32(clamping: UInt64(self[wait]) + ns / 1_000) }
 
@@ -46,8 +49,8 @@ package struct CallPast: Sendable {
     if end_ns > known_ns { add(wait, ns: end_ns - known_ns) }
   }
 
-  private subscript(wait: Wait) -> UInt32 {
-    @inline(__always) get {
+  @inlinable subscript(wait: Wait) -> UInt32 {
+    get {
       switch wait {
       case .quorum: times_us.quorum
       case .apply: times_us.apply

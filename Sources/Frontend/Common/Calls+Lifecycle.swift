@@ -29,9 +29,13 @@ extension Calls {
     guard let rpc = RPC(method: address.method) else { return }
     let call = Call(rpc, startedAt_ns: address.startedAt_ns, timeout_ms: address.timeout_ms)
     let code = call.hasExpired(now_ns: now_ns) ? .deadlineExceeded : StatusCode(rawValue: status) ?? .unknown
-    var record = deferred.take(address) ?? CallRecord()
-    if let wait = record.past.awaited { record.past.add(wait, until: now_ns) }
-    finish(call, code, responseBytes: responseBytes, with: record)
+    guard deferred.contains(address) else {
+      return finish(call, code, responseBytes: responseBytes, with: CallRecord())
+    }
+    if let wait = deferred[address].past.awaited { deferred[address].past.add(wait, until: now_ns) }
+    let outcome = count(call, code, responseBytes: responseBytes, send_ns: deferred[address].past.time_ns(.send))
+    if slowFilter.mayBeSlow(call) { log.write(call, outcome, now_ns: monotonicNanoseconds()) { deferred[address] } }
+    deferred.remove(address)
   }
 
   @inline(__always)
@@ -62,9 +66,12 @@ extension Calls {
   mutating func deferResponse(
     _ rpc: RPC, _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, _ reply: ReplyAddress
   ) {
-    let record = record(rpc, body, connection.pointee.client.name)
-    if !record.request.key.isEmpty { connection.pointee.noteKey(record.request.key) }
-    deferred.add(record, for: reply)
+    let (request, past) = (RequestSummary(rpc, body), settledPast)
+    if !request.key.isEmpty { connection.pointee.noteKey(request.key) }
+    deferred.add(reply)
+    deferred[reply].request = request
+    deferred[reply].client = connection.pointee.client.name
+    deferred[reply].past = past
     connection.pointee.deferResponse()
   }
 }

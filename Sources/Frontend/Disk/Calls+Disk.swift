@@ -39,7 +39,8 @@ extension Calls {
     reply.record = deferred.nextNumber
     try server.readFromDisk(rpc, body, reply: reply, by: caller)
     deferResponse(rpc, body, connection, reply)
-    deferred.noteWaitForDisk(reply)
+    // The pages of this read do not stay in memory, so its time on the other thread is mostly the disk's.
+    deferred[reply].past.awaited = .disk
     return .deferred
   }
 

@@ -47,14 +47,11 @@ package struct HTTP2Pool {
     free = stream.pointee.next
     freeCount -= 1
     // Reuse the buffers' memory.
-    var fresh = HTTP2Stream(id: id)
-    fresh.input = stream.pointee.input
-    fresh.held = stream.pointee.held
-    fresh.fields = stream.pointee.fields
-    fresh.path = stream.pointee.path
-    fresh.text = stream.pointee.text
-    fresh.token = stream.pointee.token
-    stream.initialize(to: fresh)
+    let (input, held, fields) = (stream.pointee.input, stream.pointee.held, stream.pointee.fields)
+    let (path, text, token) = (stream.pointee.path, stream.pointee.text, stream.pointee.token)
+    stream.initialize(to: HTTP2Stream(id: id))
+    (stream.pointee.input, stream.pointee.held, stream.pointee.fields) = (input, held, fields)
+    (stream.pointee.path, stream.pointee.text, stream.pointee.token) = (path, text, token)
     return stream
   }
 
