@@ -8,7 +8,7 @@ extension MemberCore {
   @discardableResult
   mutating func grantWithoutRound(_ effects: inout Effects) -> Bool {
     guard let floor = floorForTickets(), store.applied >= floor else { return false }
-    reads.grantAll(now_ns: now_ns, &effects)
+    if !reads.isIdle { reads.grantAll(now_ns: now_ns, &effects) }
     return true
   }
 

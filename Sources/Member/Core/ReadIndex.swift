@@ -162,7 +162,6 @@ struct ReadIndex {
 
   /// Grants all tickets and rounds. For the only voter and the holder of a lease, which need no confirmation.
   mutating func grantAll(now_ns: UInt64, _ effects: inout Effects) {
-    guard !isIdle else { return }
     Self.end(&inFlight, through: .max, now_ns: now_ns, &effects)
     Self.end(&retried, through: .max, now_ns: now_ns, &effects)
     removeConfirmed(confirmed.count, now_ns: now_ns, &effects)
