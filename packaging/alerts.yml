@@ -159,7 +159,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A reader at {{ $labels.instance }} has kept old pages from being reused for {{ $value | humanizeDuration }}.
-          description: The file grows by needletail_oldest_reader_held_bytes. Stop the client that reads a snapshot or a range slowly.
+          description: The file grows by needletail_oldest_reader_held_bytes. Stop the client that reads a snapshot or a range slowly. The log names a client that does not read its range.
 
   - name: needletail-replicas
     rules:

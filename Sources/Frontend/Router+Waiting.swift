@@ -139,7 +139,12 @@ extension Router {
     for range in calls.ranges.queue.waiting {
       if let error = range.expiry(now_ns: calls.now_ns, timeouts) { abort(range, error, &table) }
     }
-    for range in calls.ranges.queue.running { range.recordProgress() }
+    for range in calls.ranges.queue.running {
+      range.recordProgress()
+      if range.progress.mustBeReported(timeouts) {
+        calls.log.writeUnread(range.call.rpc, range.record, now_ns: calls.now_ns)
+      }
+    }
     while let range = longestUnreadRange(timeouts) {
       abort(range, .responseNotRead, &table)
       fillSlots(&table)

@@ -13,10 +13,10 @@ extension Calls {
     _ body: UnsafeRawBufferPointer, _ connection: ConnectionPointer, stream: UInt32
   ) throws(StatusError) {
     callers.refresh(server)
-    if let pass = try pass(connection, stream: stream), let request = try? RangeRequestView(body),
+    if let pass = try identify(connection, stream: stream), let request = try? RangeRequestView(body),
       pass.mayRead(request)
     {
-      return pass.note(in: connection)
+      return
     }
     // The fast check failed. The full check determines the error.
     _ = try authorize(.range, body, connection, stream: stream)
@@ -31,12 +31,25 @@ extension Calls {
     if rpc.access == .nobody { return nil }
     let view = view()
     callers.refresh(server)
-    let pass = try pass(connection, stream: stream)
-    pass?.note(in: connection)
+    let pass = try identify(connection, stream: stream)
     let standing = pass?.standing
     let leases: LeasedKeys = rpc.isWrite ? .later : .view(server.store, view)
     try RequestAuthorizer(standing, leases, partsMax: server.partsMax).authorize(rpc, body)
     return standing?.caller
+  }
+
+  /// As `pass`, and leaves the user in the connection for the log. A proxy's connection has many users, so a call without
+  /// valid credentials must not get the previous call's.
+  @inline(__always)
+  private mutating func identify(_ connection: ConnectionPointer, stream: UInt32) throws(StatusError) -> Pass? {
+    do throws(StatusError) {
+      let pass = try pass(connection, stream: stream)
+      if let pass { pass.note(in: connection) } else { connection.pointee.noteUser(Excerpt(), hash: 0) }
+      return pass
+    } catch {
+      connection.pointee.noteUser(Excerpt(), hash: 0)
+      throw error
+    }
   }
 
   /// Nil if the call has no credentials. An invalid token throws, and is never treated as absent.
@@ -112,8 +125,7 @@ extension Calls {
     if _slowPath(isAuthEnabled) {
       callers.refresh(server)
       do throws(StatusError) {
-        let pass = try pass(connection, stream: responses.address.stream)
-        pass?.note(in: connection)
+        let pass = try identify(connection, stream: responses.address.stream)
         asker = WatchCaller(pass?.standing.caller)
       } catch {
         asker = WatchCaller(nil, failure: error)

@@ -1,6 +1,7 @@
 // The past of a call that waits, which requests wait for a ReadIndex round, and how they join the reactor's `WaitingCalls`.
 import NeedletailMember
 import NeedletailServices
+import NeedletailThreads
 import NeedletailTransport
 
 extension Calls {
@@ -11,7 +12,9 @@ extension Calls {
   var settledPast: CallPast {
     var past = past
     past.since_ns = arrival_ns
-    if past.awaited != nil { server.status.reads.endWait(of: &past, now_ns: now_ns) }
+    guard past.awaited != nil else { return past }
+    let wanted_ns = lateTickets.last { $0.ticket == past.ticket }?.wanted_ns
+    server.status.reads.endWait(of: &past, wanted_ns: wanted_ns, now_ns: now_ns)
     return past
   }
 
@@ -45,7 +48,12 @@ extension Calls {
   mutating func want(_ ticket: UInt64) {
     let gate = server.status.reads
     if exchange(&hasClientRead, with: false) { gate.noteClientRead() }
-    if gate.want(ticket) { mustWake = true }
+    guard gate.want(ticket) else { return }
+    mustWake = true
+    // The coarse clock is cheaper, and is never ahead.
+    guard coarseMilliseconds() > now_ns / 1_000_000 else { return }
+    if lateTickets.count == 32 { lateTickets.removeFirst() }
+    lateTickets.append((ticket, monotonicNanoseconds()))
   }
 
   /// Whether authorization would reject the call now. The call then waits for ReadIndex, because its caller may have

@@ -43,6 +43,8 @@ struct Calls {
   var waiting = WaitingCalls()
   /// The ReadIndex ticket that this batch's reads wait for; 0 if none waits.
   var ticket: UInt64 = 0
+  /// Recent tickets whose round a long batch has delayed. Their reads have waited for other calls, and not for the quorum.
+  var lateTickets: [(ticket: UInt64, wanted_ns: UInt64)] = []
   var pacing = ReadPacing()
   /// A client's linearizable read is about to take a ticket.
   var hasClientRead = false

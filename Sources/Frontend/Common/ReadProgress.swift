@@ -18,6 +18,11 @@ struct ReadProgress {
 
   func hasStopped(_ timeouts: RangeTimeouts) -> Bool { idleChecks * timeouts.check_ms >= timeouts.unread_ms }
 
+  /// True at one check of each pause that lasts for 10 s.
+  func mustBeReported(_ timeouts: RangeTimeouts) -> Bool {
+    idleChecks == max(1, 5 * timeouts.unread_ms / timeouts.check_ms)
+  }
+
   mutating func record(_ sample: Sample) {
     var sample = sample
     let hasStreamMoved = sample.blockedSince_ms != last.blockedSince_ms

@@ -72,6 +72,14 @@ final class RequestLog {
     return fields
   }
 
+  /// The range gets its other line only when it ends, which its client can put off.
+  func writeUnread(_ rpc: RPC, _ record: CallRecord, now_ns: UInt64) {
+    guard budget.admit(.other, took_ms: 0, now_ms: now_ns / 1_000_000) else { return }
+    var record = record
+    record.past = CallPast()
+    logger.warning("a client is not reading its range", metadata: Self.fields(rpc, record))
+  }
+
   func writeUnreadWatch(of client: ClientName, now_ns: UInt64) {
     guard budget.admit(.other, took_ms: 0, now_ms: now_ns / 1_000_000) else { return }
     logger.warning("a client is not reading its watch stream", metadata: client.fields())

@@ -98,13 +98,16 @@ package final class ReadGate: Sendable {
   /// Reads with tickets up to this one may be served from any snapshot that is pinned after this load.
   package var grantedTicket: UInt64 { granted.load(ordering: .acquiring) }
 
-  /// Adds the time of the call's last wait, which has ended by `now_ns`.
-  package func endWait(of past: inout CallPast, now_ns: UInt64) {
+  /// Adds the time of the call's last wait, which has ended by `now_ns`. `wanted_ns`: when its reactor has
+  /// called `want`, if that was late.
+  package func endWait(of past: inout CallPast, wanted_ns: UInt64? = nil, now_ns: UInt64) {
     guard let wait = past.awaited.take() else { return }
     guard case .quorum = wait else { return past.add(wait, until: now_ns) }
     // A lease grants a ticket without a confirmation.
     let granted_ns = min(grants.time_ns(of: past.ticket) ?? now_ns, now_ns)
-    past.add(.quorum, until: min(confirmations.time_ns(of: past.ticket) ?? granted_ns, granted_ns))
+    let confirmed_ns = min(confirmations.time_ns(of: past.ticket) ?? granted_ns, granted_ns)
+    past.add(.queue, until: min(wanted_ns ?? 0, confirmed_ns))
+    past.add(.quorum, until: confirmed_ns)
     past.add(.apply, until: granted_ns)
     past.add(.queue, until: now_ns)
   }

@@ -1,6 +1,7 @@
 """The log and the metrics tell the causes of a slow read apart. Each stall lasts at least STALL, so no test races a timer."""
 
 import base64
+import http.client
 import json
 import re
 import socket
@@ -134,6 +135,19 @@ def test_large_range_of_another_client(server):
             "queue_ms" in line for line in lines(server, "slow request", key="victim")))
 
 
+def test_a_busy_reactor_is_not_taken_for_a_slow_quorum(cluster):
+    cluster.flags.append("--warning-unary-request-duration=2ms")
+    leader, follower, _ = cluster.bootstrap(3)
+    with Native(leader) as writer:
+        writer.put_all({b"pods/%05d" % number: b"1" for number in range(50_000)})
+    follower.read(b"any")
+    # A serializable range keeps the reactor from asking for the round of the get that precedes it.
+    scan = (RANGE, message(f1=b"pods/", f2=b"pods0", f5=2, f6=3, f7=1))
+    with Native(follower) as client:
+        wait_for("a get that has mostly queued", lambda: client.pipeline([get(b"victim"), scan]) and any(
+            line.get("queue_ms", 0) > 0.8 * line["took_ms"] for line in lines(follower, "slow request", key="victim")))
+
+
 def test_flood_of_writes(server):
     stalled = allow_stalls(server)
     server.start(JSON).ready()
@@ -175,6 +189,15 @@ def test_client_that_does_not_read_a_range(server, connect):
     assert line["send_ms"] >= 300
     handling_ms = 1000 * server.metric('grpc_server_handling_seconds_sum{grpc_method="Range".*}')
     assert handling_ms <= line["took_ms"] - line["send_ms"] + 2
+
+
+@each_protocol
+def test_client_that_never_reads_its_range(server, connect):
+    server.start(JSON).ready()
+    fill(server, 32)
+    with closing(connect(server)) as client:
+        client.submit([LIST])
+        logged(server, "a client is not reading its range", key="pods/", **{"from": address(client)})
 
 
 @each_protocol
@@ -232,6 +255,16 @@ def test_each_kind_of_request_has_its_keys_and_its_user(server):
     logged(server, "request stats", key="guard", operations=2, **who)
     logged(server, "request stats", key="inside", operations=1, **who)
     logged(server, "request stats", key="k" * 64 + "…(70 bytes)", limit=7, revision=0, **who)
+
+
+def test_a_request_without_a_valid_token_does_not_get_the_previous_user(server):
+    server.start(JSON, "--log-level=debug").ready()
+    server.enable_auth()
+    with closing(http.client.HTTPConnection(HOST, server.port)) as connection:
+        for key, token in ("own", server.login("root")), ("none", ""), ("own", server.login("root")), ("forged", "x.1"):
+            connection.request("POST", "/v3/kv/range", to_json({"key": key.encode()}), {"Authorization": token} if token else {})
+            connection.getresponse().read()
+    assert [logged(server, "request stats", key=key).get("user") for key in ("own", "none", "forged")] == ["root", None, None]
 
 
 @pytest.mark.parametrize("log_format", ["console", "json"])
