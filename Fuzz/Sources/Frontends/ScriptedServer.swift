@@ -55,7 +55,7 @@ final class ScriptedServer {
         watch: node.watch.figures)
       let context = FrontendContext(
         server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
-        requestBytesMax: 1_572_864, slowRequest_ms: 300, metricsPage: page.render)
+        requestBytesMax: 1_572_864, slowRequest_ns: 300_000_000, metricsPage: page.render)
       try node.start()
       router = try Router(context, reactor: 0, metrics: metrics)
     } catch {
