@@ -119,6 +119,8 @@ def run_without_descriptors(report, programs, folder, kind):
     server = Server(programs.server, os.path.join(folder, f"none-{kind}"), more=["--reactor", kind])
     client = server.client()
     client.put(b"before", b"1")
+    # One reactor may respond while another still opens its descriptors.
+    says(report, server, name + "has started", "ready to serve client requests")
     old = resource.prlimit(server.pid, resource.RLIMIT_NOFILE)
     resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (10, old[1]))
     waiting = [socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(10)]

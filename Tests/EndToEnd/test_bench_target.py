@@ -174,7 +174,9 @@ def test_prefix_in_use_is_rejected(start: Start, bench: Bench, kind: str) -> Non
 def test_puts_stop_at_half_the_free_quota(start: Start, bench: Bench, kind: str, flags: str) -> None:
     quota = 4 * MIB
     target = start(kind, quota)
-    target.put(b"app", bytes(MIB // 2))
+    # etcd would copy one large value with each commit that appends to its leaf.
+    for number in range(128):
+        target.put(b"app/%d" % number, bytes(MIB // 128))
     assert eventually(lambda: target.used_bytes() > MIB // 2)
     before = target.used_bytes()
     rows, errors = measure(bench, target, f"--tests put --seconds 600 --reps 2 {flags}")
@@ -184,7 +186,7 @@ def test_puts_stop_at_half_the_free_quota(start: Start, bench: Bench, kind: str,
     assert target.used_bytes() - before <= (quota - before) / 2
     assert not target.call("maintenance/alarm", action="GET").get("alarms")
     # A read at the first revision fails after a compaction.
-    assert target.count(revision=2) == target.count() == 1
+    assert (target.count(revision=2), target.count()) == (1, 128)
     target.put(b"app", b"1")
 
 
