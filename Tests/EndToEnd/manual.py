@@ -48,6 +48,8 @@ FOREIGN_FLAGS = {
     "--control-plane",  # kubeadm
     "--patches",  # kubeadm
     "--for-run",  # python -m needletail convert
+    "--stdio",  # perf report
+    "--simplified",  # swift demangle
 }
 # Top-level directories whose files the manual may name.
 SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "python", "docs", ".ci"]
