@@ -19,6 +19,7 @@ private struct Follower {
   var replication: Replication
   var effects = ReplicaEffects(seed: 1)
   var now_ns: UInt64 = 0
+  var hasOutage = false
 
   init(upstreamRevision: UInt64 = 30) throws {
     while upstream.revision < upstreamRevision { upstream.commit([([1], Array("\(upstream.revision)".utf8))]) }
@@ -52,7 +53,8 @@ private struct Follower {
   private mutating func receive(_ response: WatchResponse) -> Replication.Outcome {
     defer { replication.checkInvariants() }
     return replication.receive(
-      response.encoded(), revision: upstream.revision, confirmed: upstream.revision, now_ns: now_ns, &effects)
+      response.encoded(), revision: upstream.revision, confirmed: upstream.revision, hasOutage: hasOutage,
+      now_ns: now_ns, &effects)
   }
 }
 
@@ -149,6 +151,23 @@ private struct Follower {
     let probe = probes.sendUntracked(on: connection, now_ns: 0, &effects)
     probes.succeeded(probe, now_ns: 4 * ReplicaTime.second, &effects)
     #expect([6, 7].map { probes.hasOutage(until_ns: $0 * ReplicaTime.second) } == [false, true])
+  }
+
+  /// A probe has confirmed revision 30 before the outage, and the watch has lagged.
+  @Test(arguments: [false, true], [100, 4_000] as [UInt64])
+  func eventsThatEndASilenceInAnOutageAreComparedFirst(hasOutage: Bool, silence_ms: UInt64) throws {
+    var follower = try Follower()
+    (follower.hasOutage, follower.now_ns) = (hasOutage, silence_ms * ReplicaTime.millisecond)
+    follower.deliver(11...12)
+    let isTrusted = !hasOutage || silence_ms == 100
+    #expect(
+      follower.replication.backlog.received == (isTrusted ? 12 : 10) && follower.replication.isCompared == isTrusted)
+    guard !isTrusted else { return }
+    // The first response of the next watch counts, however long the upstream takes for it.
+    follower.probe()
+    follower.now_ns *= 2
+    follower.deliver(10...12)
+    #expect(follower.replication.backlog.received == 12)
   }
 
   @Test func aRestoreIsDetectedAfterAGap() throws {

@@ -55,8 +55,11 @@ extension ReplicaCore {
   ) {
     switch result {
     case .success(let body):
-      let revision = UInt64(header.revision)
-      switch replication.receive(body, revision: revision, confirmed: probes.confirmed, now_ns: now_ns, &effects) {
+      let outcome = replication.receive(
+        body, revision: UInt64(header.revision), confirmed: probes.confirmed,
+        hasOutage: probes.hasOutage(until_ns: now_ns),
+        now_ns: now_ns, &effects)
+      switch outcome {
       case .continues: return
       case .needsProbe: return probes.want(at_ns: replication.resumption_ns)
       case .mismatch(let mismatch):

@@ -16,6 +16,7 @@ struct Replication {
     /// The revision of the member that serves the watch. Nil until it has responded.
     var memberRevision: UInt64?
     let begun_ns: UInt64
+    var heard_ns: UInt64 = 0
     /// Its first new revision came so soon that the upstream cannot need long to read the backlog.
     var wasPrompt = false
   }
@@ -226,13 +227,17 @@ struct Replication {
 
   // MARK: Responses
 
-  /// Takes a response to the awaited call. `revision` is that of its header.
+  /// Takes a response to the awaited call. `revision` is that of its header. See `Probes.hasOutage`.
   mutating func receive(
-    _ body: [UInt8], revision: UInt64, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+    _ body: [UInt8], revision: UInt64, confirmed: UInt64, hasOutage: Bool, now_ns: UInt64,
+    _ effects: inout ReplicaEffects
   ) -> Outcome {
     do {
       if case .watching(var watch) = phase {
-        watch.memberRevision = revision
+        // These events may follow a restore, and a probe from before the outage would let them pass without another.
+        let mayBeRestored = hasOutage && now_ns > watch.heard_ns + ReplicaTime.outage && confirmed > backlog.received
+        if mayBeRestored, compareAgain(&effects) { return .needsProbe }
+        (watch.memberRevision, watch.heard_ns) = (revision, now_ns)
         return try receive(watched: body, watch, confirmed: confirmed, now_ns: now_ns, &effects)
       }
       guard case .copying(var copy) = phase else { return .continues }
@@ -377,10 +382,9 @@ struct Replication {
       copy.request(on: connection, &effects)
       phase = .copying(copy)
     }
+    let isFull = backlog.unpublishedBytes >= options.unpublishedBytesMax
     var mustPause: UpstreamConnectionID?
-    if case .watching(let watch) = phase, backlog.unpublishedBytes >= options.unpublishedBytesMax {
-      mustPause = watch.call.connection
-    }
+    if case .watching(let watch) = phase, isFull { mustPause = watch.call.connection }
     guard mustPause != paused else { return }
     if let paused { effects.append(.pause(paused, false)) }
     if let mustPause { effects.append(.pause(mustPause, true)) }
