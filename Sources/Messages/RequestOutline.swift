@@ -14,15 +14,26 @@ package struct RequestOutline {
 
   private mutating func read(_ rpc: RPC, _ body: UnsafeRawBufferPointer, depth: Int = 0) throws(ProtoError) {
     switch rpc {
-    case .range, .rangeStream:
-      let range = try RangeRequestView(body)
-      (key, rangeEnd, limit, revision) = (range.key, range.rangeEnd, range.limit, range.revision)
-    case .put: key = try PutRequestView(body).key
-    case .deleteRange:
-      let deletion = try DeleteRangeRequestView(body)
-      (key, rangeEnd) = (deletion.key, deletion.rangeEnd)
+    case .range, .rangeStream: try readFields(through: 4, body)
+    case .put: try readFields(through: 1, body)
+    case .deleteRange: try readFields(through: 2, body)
     case .txn where depth < 4: try readTransaction(body, depth: depth)
     default: break
+    }
+  }
+
+  /// These requests number their first fields alike. A call of their views from this module would make the compiler wrap
+  /// each view in a second function, which costs a get 1% of its instructions.
+  private mutating func readFields(through last: Int, _ body: UnsafeRawBufferPointer) throws(ProtoError) {
+    var reader = ProtoReader(body)
+    while let tag = try reader.nextTag() {
+      switch tag.field <= last ? tag.field : 0 {
+      case 1: key = try reader.bytes(tag)
+      case 2: rangeEnd = try reader.bytes(tag)
+      case 3: limit = try reader.int64(tag)
+      case 4: revision = try reader.int64(tag)
+      default: try reader.skip(tag)
+      }
     }
   }
 
