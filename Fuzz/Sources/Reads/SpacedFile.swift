@@ -141,7 +141,8 @@ struct SpacedFile: @unchecked Sendable {
         found.formUnion(Int(run.first)...Int(run.first) + Int(min(run.length, store.size)) / Self.pageSize + 1)
       }
     }
-    for branch in branches.map({ BranchPage(page($0)) }) where branch.isSearchable(pageSize: Self.pageSize) {
+    // The fast descent checks only that the heads and children lie inside the page.
+    for branch in branches.map({ BranchPage(page($0)) }) where branch.count * 13 + 128 <= Self.pageSize {
       found.formUnion((0...branch.count).map { Int(branch.child($0)) })
     }
     return found

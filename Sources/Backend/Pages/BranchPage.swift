@@ -37,15 +37,17 @@ struct BranchPage {
   @inline(__always) var lower: Int { Self.prefixOffset(count, level: level) &+ prefixLength }
   /// Every array and the prefix lie inside the page.
   @inline(__always) func isWellFormed(pageSize: Int) -> Bool { lower <= pageSize }
-  /// A check that is cheaper than `isWellFormed` and suffices for a search by heads. With n separators, the samples,
-  /// heads and children end by byte 12.5 n + 100. A valid page passes, because all its arrays take at least 16.5 n
-  /// bytes.
-  @inline(__always) func isSearchable(pageSize: Int) -> Bool { count &* 13 &+ 128 <= pageSize }
 
   // MARK: Search
 
   @inline(__always) func head(_ i: Int, count n: Int) -> UInt64 { page.u64(Self.headsOffset(n) &+ i &* 8) }
   @inline(__always) func child(_ i: Int) -> PageID { page.u32(Self.childrenOffset(count) &+ i &* 4) }
+
+  /// `childIndex` for a page that may be corrupt. Nil if the search would read outside the page or the key.
+  @inline(__always) func checkedChildIndex(_ key: UnsafeRawPointer, _ length: Int, pageSize: Int) -> Int? {
+    guard _fastPath(isWellFormed(pageSize: pageSize) && prefixLength <= length) else { return nil }
+    return childIndex(key, length, pageSize: pageSize)
+  }
 
   /// The child whose range holds `key`: the number of separators not greater than it.
   @inline(__always) func childIndex(_ key: UnsafeRawPointer, _ length: Int, pageSize: Int) -> Int {
@@ -84,7 +86,7 @@ struct BranchPage {
   @inline(never) private func searchTies(
     from start: Int, head target: UInt64, _ key: UnsafeRawPointer, _ length: Int, pageSize: Int
   ) -> Int {
-    // Comparing tails reads beyond what `isSearchable` covers, so check the whole layout first.
+    // Comparing tails reads the whole layout.
     guard isWellFormed(pageSize: pageSize) else { return start }
     let n = count
     var low = start

@@ -94,13 +94,13 @@ extension TreeView {
     var path = InlineArray<24, nt_path_step>(repeating: nt_path_step(page: page, index: 0))
     for step in 0..<depth {
       let branch = BranchPage(page)
-      guard branch.isWellFormed(pageSize: source.pageSize) else { return nil }
-      var index = side < 0 ? 0 : branch.count
-      if side == 0, let key, let bytes = key.baseAddress {
-        let length = min(key.count, source.keyMax)
-        guard branch.prefixLength <= length else { return nil }
-        index = branch.childIndex(bytes, length, pageSize: source.pageSize)
-      }
+      let chosen =
+        if side == 0, let key, let bytes = key.baseAddress {
+          branch.checkedChildIndex(bytes, min(key.count, source.keyMax), pageSize: source.pageSize)
+        } else {
+          branch.isWellFormed(pageSize: source.pageSize) ? (side < 0 ? 0 : branch.count) : nil
+        }
+      guard let index = chosen else { return nil }
       path[step] = nt_path_step(page: page, index: index)
       guard let child = step + 1 < depth ? try? source.child(branch, index, level: depth - step - 1) : page else {
         return nil

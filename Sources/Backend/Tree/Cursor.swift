@@ -13,7 +13,7 @@ import Glibc
   @usableFromInline package private(set) var isValid = false
   /// The cursor's entry has been deleted. `position` has the index of its successor, which may be the leaf's count.
   private(set) var isBetween = false
-  private(set) var tree: TreeView
+  package private(set) var tree: TreeView
   /// The root's level, which is the number of branches in `path`.
   private var depth = 0
   private var readAhead = ReadAhead()
@@ -121,9 +121,8 @@ import Glibc
     if order < 0 { return try first() }
     if order > 0 { return false }
     for step in 0..<depth {
-      let branch = try checkedBranch(page)
-      guard branch.prefixLength <= key.count else { throw tree.source.boundsError(page) }
-      let child = branch.childIndex(bytes, key.count, pageSize: tree.source.pageSize)
+      let branch = BranchPage(page)
+      let child = try tree.source.childIndex(in: branch, bytes, key.count)
       path[step] = Step(page: page, index: child)
       tree.source.prefetchHeader(branch.child(child))
       page = try tree.source.child(branch, child, level: depth &- step &- 1)

@@ -57,6 +57,14 @@ struct PageSource {
     return try page(id, level: level)
   }
 
+  /// The index of the branch's child for a key.
+  @inline(__always) func childIndex(in branch: BranchPage, _ key: UnsafeRawPointer, _ length: Int) throws(DatabaseError)
+    -> Int
+  {
+    guard let index = branch.checkedChildIndex(key, length, pageSize: pageSize) else { throw boundsError(branch.page) }
+    return index
+  }
+
   @inline(never) private func slowPage(_ id: PageID, level: Int) throws(DatabaseError) -> UnsafeRawPointer {
     if let scratch, id & dirtyBit != 0, let page = scratch._withUnsafeGuaranteedRef({ $0.page(id) }) {
       for line in 0..<4 { nt_prefetch(page + line &* 64) }

@@ -80,10 +80,7 @@ package struct TreeView {
     var level = Int(root.level)
     while level > 0 {
       let branch = BranchPage(page)
-      guard _fastPath(branch.isSearchable(pageSize: source.pageSize) && branch.prefixLength <= length) else {
-        throw source.boundsError(page)
-      }
-      let child = branch.childIndex(bytes, length, pageSize: source.pageSize)
+      let child = try source.childIndex(in: branch, bytes, length)
       visit(level, child)
       level &-= 1
       source.prefetchHeader(branch.child(child))
@@ -146,10 +143,7 @@ package struct TreeView {
     var level = Int(root.level)
     while level > 0 {
       let branch = BranchPage(page)
-      guard branch.isWellFormed(pageSize: source.pageSize), branch.prefixLength <= length else {
-        throw source.boundsError(page)
-      }
-      let index = branch.childIndex(bytes, length, pageSize: source.pageSize)
+      let index = try source.childIndex(in: branch, bytes, length)
       rank &+= branch.liveCount(before: index)
       level &-= 1
       page = try source.child(branch, index, level: level)

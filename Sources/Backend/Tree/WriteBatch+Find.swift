@@ -66,8 +66,10 @@ extension WriteBatch {
     var (id, page) = try writableRoot(tree)
     for step in 0..<depth {
       let branch = BranchPage(UnsafeRawPointer(page))
-      guard branch.prefixLength <= length else { throw source.boundsError(UnsafeRawPointer(page)) }
-      path[step] = PathStep(page: page, index: branch.childIndex(key, length, pageSize: geometry.pageSize))
+      guard let index = branch.checkedChildIndex(key, length, pageSize: geometry.pageSize) else {
+        throw source.boundsError(branch.page)
+      }
+      path[step] = PathStep(page: page, index: index)
       (id, page) = try writableChild(step)
     }
     LeafPage(page).prefetchForEdit()

@@ -83,8 +83,8 @@ extension WriteBatch {
         PageHeader(page).level == level
       else { continue }
       let branch = BranchPage(page)
-      guard branch.isSearchable(pageSize: geometry.pageSize), branch.prefixLength <= keys[i].count else { continue }
-      let child = branch.child(branch.childIndex(key, keys[i].count, pageSize: geometry.pageSize))
+      guard let index = branch.checkedChildIndex(key, keys[i].count, pageSize: geometry.pageSize) else { continue }
+      let child = branch.child(index)
       guard let start = child < limit ? source.address(child) : child & dirtyBit != 0 ? scratch.page(child) : nil else {
         continue
       }

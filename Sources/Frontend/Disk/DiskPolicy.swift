@@ -58,6 +58,8 @@ struct DiskPolicy {
 
   private mutating func addCredit(_ amount: Int) {
     credit = min(max(0, credit + amount), Self.creditMax)
-    (checksGets, checksRanges, hasMissed) = (credit > 0, credit > 0 || expectsMisses, credit > 0 && hasMissed)
+    checksGets = credit > 0
+    checksRanges = checksGets || expectsMisses
+    if credit == 0 { hasMissed = false }
   }
 }
