@@ -43,8 +43,8 @@ package struct NodeOptions: Sendable {
   package var snapshots = SnapshotOptions()
   package var watch = WatchOptions()
   package var scrub = ScrubOptions()
-  /// Read the database into the page cache after the start, if it fits.
-  package var warmsCache = false
+  /// Read the database into the page cache after the start, if it fits and `database.warmsCache` is set.
+  package var warmsAtStart = false
   package var shrink = ShrinkOptions()
   package var quota = QuotaOptions()
   package var member = MemberOptions()
@@ -159,7 +159,7 @@ package final class Node: @unchecked Sendable {
         store, consensus: context.inbox, status: status, options: options.autoCompaction, logger: logger),
       ScrubThread(store.database, figures: status.scrub, options: options.scrub, logger: logger),
     ]
-    return options.warmsCache ? always + [CacheWarming(store.database)] : always
+    return options.warmsAtStart ? always + [CacheWarming(store.database)] : always
   }
 
   /// Starts the threads. Writes are served from then on.

@@ -229,4 +229,15 @@ struct FolioTests {
     #expect(smallest("garbage\n\n0:memory\n", ["/sys/fs/cgroup/memory.max": 5]) == nil)
     #expect(MemoryLimit.bytes > 1 << 20)
   }
+
+  @Test func theMemoryIsFullIfTheCgroupOrAnAncestorIsNearItsLimit() {
+    func isFull(_ groups: String, _ files: [String: UInt64]) -> Bool {
+      MemoryLimit.isFull(ControlGroup.all(of: "memory", in: groups)) {
+        files[String($0.dropFirst("/sys/fs/cgroup/".count))]
+      }
+    }
+    #expect(isFull("0::/a/b\n", ["a/memory.max": 1_000, "a/memory.current": 990, "a/b/memory.current": 10]))
+    #expect(!isFull("0::/a/b\n", ["a/b/memory.max": 1_000, "a/memory.current": 990, "a/b/memory.current": 900]))
+    #expect(isFull("4:memory:/c\n", ["memory/c/memory.limit_in_bytes": 1_000, "memory/c/memory.usage_in_bytes": 960]))
+  }
 }

@@ -7,7 +7,7 @@ import Testing
 @testable import NeedletailMVCC
 
 extension WriteBatch {
-  func expectMisses() { source.meter?.state.pointee.policy.note(misses: MissPolicy.coldReadsMax, in: 0) }
+  func expectMisses() { source.meter?.expectMisses() }
 }
 
 @Suite(.enabled(if: (try? Fixture())?.database.isOnDisk == true, "tmpfs has no disk")) struct ColdStoreTests {
@@ -27,7 +27,7 @@ extension WriteBatch {
     try fixture.reopen()
     // Without a warming thread, only the tested code reads.
     fixture.database.cache?.close()
-    fixture.database.cache?.note(.init(latency_ns: 0))
+    _ = fixture.database.cache?.note(.init(latency_ns: 0))
   }
 
   private func evict() {

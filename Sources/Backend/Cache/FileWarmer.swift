@@ -22,6 +22,8 @@ struct FileWarmer: ~Copyable {
   private let mayWriteFile: Bool
   /// Whether a read has created a huge page, so that reading a cached region again is worthwhile.
   private let hasMadeHugePage = Atomic(false)
+  /// The kernel's answer to `canMergePieces`: 0 until it is known, then 1 or -1.
+  private let collapses = Atomic<Int8>(0)
 
   init(descriptor: Int32, hugePages: Bool, mayWriteFile: Bool) {
     (self.descriptor, self.hugePages, self.mayWriteFile) = (descriptor, hugePages, mayWriteFile)
@@ -29,6 +31,18 @@ struct FileWarmer: ~Copyable {
 
   /// Whether `cachedBytes` works on the calling thread.
   var seesCache: Bool { mayWriteFile && nt_may_call(NT_CALL_MINCORE) != 0 }
+
+  /// Whether a region that is read in small pieces ends up as it would have otherwise. Without MADV_COLLAPSE, a huge page
+  /// needs a second read, which fails while a busy reader keeps mapping the small pages again.
+  var canMergePieces: Bool {
+    guard hugePages else { return true }
+    if collapses.load(ordering: .relaxed) == 0, let mapping = map(0) {
+      // For less than a huge page, the kernel only checks whether it could.
+      collapses.store(madvise(mapping.address, 4096, Self.collapse) == 0 ? 1 : -1, ordering: .relaxed)
+      mapping.unmap()
+    }
+    return collapses.load(ordering: .relaxed) == 1
+  }
 
   /// Replaces `cachedBytes`, but starts reading the page if it is missing.
   func probe(_ offset: Int) -> Bool { nt_reads_without_waiting(descriptor, offset) != 0 }
@@ -38,30 +52,39 @@ struct FileWarmer: ~Copyable {
     let offset = step.region * Self.regionBytes
     guard count > 0, let mapping = map(offset) else { return }
     defer { mapping.unmap() }
-    let start = mapping.address
+    let (start, isForGood) = (mapping.address, step.kind != .scan)
+    if step.kind == .whole, !canMergePieces { awaitReads(start, offset: offset, count: count) }
     // A probe would put a small folio in the way of the huge one.
     let cached = seesCache ? cachedBytes(start, count) : nil
-    if cached == count, !(hugePages && step.isForGood) { return }
+    if cached == count, !(hugePages && isForGood) { return }
     // Without this advice, the kernel would read beyond the region, in ever larger folios.
     madvise(start, Self.regionBytes, MADV_RANDOM)
     // Dropping dirty pages would start their writeback, which checkpoints pace.
     let canBeHuge =
       hugePages && count == Self.regionBytes && (cached == 0 || nt_has_dirty(descriptor, offset, count) != 1)
       && madvise(start, count, MADV_HUGEPAGE) == 0
-    let keeps = !canBeHuge || cached ?? 0 > count / 2
+    let keeps = !canBeHuge || step.kind == .pieces || cached ?? 0 > count / 2
     if keeps, cached != count { requestPages(start, count) }
     // A scan must not drop a region that may be cached in full.
-    if !keeps, cached.map({ $0 > 0 }) ?? step.isForGood { dropSmallFolios(offset, unmap) }
+    if !keeps, cached.map({ $0 > 0 }) ?? isForGood { dropSmallFolios(offset, unmap) }
     let isHuge = fill(start, offset: offset, count: count)
     guard canBeHuge else { return }
     if isHuge, !keeps { hasMadeHugePage.store(true, ordering: .relaxed) }
-    if !isHuge, step.isForGood, !collapse(start), hasMadeHugePage.load(ordering: .relaxed) {
+    if !isHuge, isForGood, !collapse(start), hasMadeHugePage.load(ordering: .relaxed) {
       nt_unmap_pages(start, count)
       dropSmallFolios(offset, unmap)
       if !fill(start, offset: offset, count: count) { _ = collapse(start) }
     }
     // A page table that is left from small folios would keep a reader from mapping the huge page as one.
-    if cached != 0, step.isForGood { unmap() }
+    if cached != 0, isForGood { unmap() }
+  }
+
+  /// A page that a reader has requested cannot be dropped until it has arrived, and would spoil the huge page.
+  private func awaitReads(_ start: UnsafeRawPointer, offset: Int, count: Int) {
+    for _ in 0..<100 where seesCache {
+      guard nt_present_pages(descriptor, offset, count) * Int(getpagesize()) > cachedBytes(start, count) else { return }
+      usleep(200)
+    }
   }
 
   /// Whether much of the region is known to be missing from the cache.
@@ -80,6 +103,8 @@ struct FileWarmer: ~Copyable {
       if madvise(start, Self.regionBytes, Self.collapse) == 0 { return true }
       guard errno == EAGAIN else { break }
     }
+    // Some kernels merge a file's pages only until a writer opens it.
+    _ = collapses.compareExchange(expected: 1, desired: 0, ordering: .relaxed)
     return false
   }
 

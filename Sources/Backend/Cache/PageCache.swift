@@ -17,18 +17,20 @@ final class PageCache: @unchecked Sendable {
 
   private let monitor = Monitor()
   private let warmer: FileWarmer
-  /// A server's readers have other clients, and never pause. It also has address space for threads under `ulimit`.
+  private let warms: Bool
+  /// A server has address space for threads even under `ulimit`.
   private let isServer: Bool
   /// A forked child has none of the threads, and may have inherited a locked monitor.
   private let home = HomeProcess.mark()
   private var plan = WarmingPlan()
-  private var pace = WarmingPace()
   /// The mappings that are safe to advise.
   private var mappings: [FileMapping] = []
   private let fileBytes: Atomic<Int>
   /// The file was not cached at the open, and no pass has ended since.
   private let isUnwarmed = Atomic(false)
   private let dropCount = Atomic(0)
+  /// First uses of pages by guarded views, which report no misses.
+  private let guardedUses = Atomic(0)
   private var readsSinglePages = false
   private var (threads, stepsInProgress, isClosed) = (0, 0, false)
   /// Whether a step has used the disk since the last call of `stream`.
@@ -36,14 +38,15 @@ final class PageCache: @unchecked Sendable {
   private var limitExpiry_ns: UInt64 = 0
 
   /// Nothing may have been read through `mapping` yet. `add` must follow.
-  init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, isServer: Bool) {
+  init(_ warmer: consuming FileWarmer, _ mapping: FileMapping, size: UInt64, _ options: DatabaseOptions) {
     self.warmer = warmer
-    self.isServer = isServer
+    (warms, isServer) = (options.warmsCache, options.reservesAhead)
     fileBytes = Atomic(Int(size))
     let isSmall = size <= Self.smallFileBytes
     // Without this advice, a probe of a missing page would also read its neighbours.
     if isServer || !isSmall, !self.warmer.seesCache { posix_fadvise(self.warmer.descriptor, 0, 0, POSIX_FADV_RANDOM) }
     guard !isSmall else { return }
+    // Four samples, which end at four fifths of the file, because its end may be unused space that was never cached.
     let seemsCached = (0..<4).allSatisfy {
       let offset = self.size / 15 * 4 * $0
       return self.warmer.seesCache ? cachedBytes(mapping.address + offset, 1) == 1 : self.warmer.probe(offset)
@@ -55,6 +58,9 @@ final class PageCache: @unchecked Sendable {
   }
 
   var expectsMisses: Bool { !fits || isUnwarmed.load(ordering: .relaxed) }
+
+  /// Whether `holds` starts reading a missing page, so that the thread that then loads the page observes no miss.
+  var checksByReading: Bool { nt_may_call(NT_CALL_MINCORE) == 0 }
 
   /// How often warming has dropped cached pages, to read them again as a huge one.
   var drops: Int { dropCount.load(ordering: .relaxed) }
@@ -91,6 +97,7 @@ final class PageCache: @unchecked Sendable {
     guard home.isHere else { return }
     monitor.locked {
       isClosed = true
+      monitor.signal()
       while stepsInProgress > 0 { monitor.wait() }
     }
   }
@@ -112,25 +119,38 @@ final class PageCache: @unchecked Sendable {
 
   // MARK: Readers
 
-  func note(_ miss: WarmingPlan.Miss) {
-    guard enterAsReader() else { return }
+  /// Requests the advice's pieces.
+  func note(_ miss: WarmingPlan.Miss) -> WarmingPlan.Advice {
+    let advice = advice(after: miss)
+    // A request can wait for a busy disk, so it is made outside the monitor.
+    advice.pieces.forEach(request)
+    return advice
+  }
+
+  private func advice(after miss: WarmingPlan.Miss) -> WarmingPlan.Advice {
+    guard enterAsReader() else { return .init() }
     defer { leave() }
     let now_ns = monotonicNanoseconds()
-    if isServer { pace.noteMiss(now_ns: now_ns) }
     if now_ns >= limitExpiry_ns {
       // The cause may be a lower limit.
       MemoryLimit.refresh()
       limitExpiry_ns = now_ns + 250_000_000
     }
-    if fits {
-      plan.note(miss, regions: regions, now_ns: now_ns)
+    var (miss, advice) = (miss, WarmingPlan.Advice())
+    miss.reads.usedPages += guardedUses.exchange(0, ordering: .relaxed)
+    if fits, warms, !isClosed {
+      plan.allowsPieces = warmer.canMergePieces
+      advice = plan.note(miss, regions: regions, now_ns: now_ns)
     } else {
       plan.cancelPass()
     }
     setReadsSinglePages(!plan.isWarm)
     startThreads()
-    let end_ns = now_ns + (isServer ? 0 : plan.delay_ns(after: miss))
-    while plan.isPassing, threads > 0, monotonicNanoseconds() < end_ns { monitor.wait(until_ns: end_ns) }
+    return advice
+  }
+
+  func noteGuardedUse(pages: Int) {
+    if isUnwarmed.load(ordering: .relaxed) { guardedUses.add(pages, ordering: .relaxed) }
   }
 
   /// Starts reading these bytes, as far as the file has them. The caller's snapshot keeps the descriptor open.
@@ -146,15 +166,11 @@ final class PageCache: @unchecked Sendable {
   }
 
   /// Whether the page cache holds these mapped bytes. Those beyond the first 2 MiB count as cached.
-  func holds(_ base: UnsafeRawPointer, offset: Int, count: Int, latency_ns: Int) -> Bool {
-    if nt_may_call(NT_CALL_MINCORE) != 0 { return cachedBytes(base + offset, count) == count }
-    let end = offset + min(count, WarmingPlan.regionBytes)
-    for page in stride(from: offset, to: end, by: 4096) where !warmer.probe(page) {
-      // The probe has started the read, so the thread that waits for the page will observe no miss.
-      note(.init(region: page / WarmingPlan.regionBytes, reads: 1, pages: 1, latency_ns: latency_ns))
-      return false
+  func holds(_ base: UnsafeRawPointer, offset: Int, count: Int) -> Bool {
+    guard checksByReading else { return cachedBytes(base + offset, count) == count }
+    return stride(from: offset, to: offset + min(count, WarmingPlan.regionBytes), by: 4096).allSatisfy {
+      warmer.probe($0)
     }
-    return true
   }
 
   func markAsUsed(_ offset: Int) { if home.isHere { _ = nt_reads_without_waiting(warmer.descriptor, offset) } }
@@ -167,15 +183,16 @@ final class PageCache: @unchecked Sendable {
     guard !isClosed, !plan.isPaused(at: monotonicNanoseconds()) else { return nil }
     if 0..<regions ~= region + 2 * direction { plan.readAhead(region + 2 * direction) }
     startThreads()
-    take(WarmingPlan.Step(region: region, isForGood: false), earlier: nil)
+    take(WarmingPlan.Step(region: region, kind: .scan), earlier: nil)
     return exchange(&hasRead, with: false)
   }
 
-  /// Begins a pass without waiting for misses, unless the file would take more than half of the memory.
+  /// Begins a pass, and lets it and later ones advance without misses, unless the file would take more than half of the memory.
   func startWarming() {
     guard enterAsReader() else { return }
     defer { leave() }
-    guard size <= MemoryLimit.bytes / 2 else { return }
+    guard warms, size <= MemoryLimit.bytes / 2 else { return }
+    plan.isEager = true
     plan.beginPass(regions: regions)
     startThreads()
   }
@@ -199,7 +216,11 @@ final class PageCache: @unchecked Sendable {
 
   /// The threads are detached, because closing delays forks, and a thread may be waiting for one.
   private func startThreads() {
-    for _ in 0..<min(max(0, plan.threadsMax - threads), plan.stepCount) where !isClosed {
+    guard plan.threadsWanted > 0, !isClosed else { return }
+    // A thread of an eager pass may be waiting.
+    if plan.hasSteps { monitor.signal() }
+    // The threads inherit the reader's affinity, and must leave a pinned reader some of its CPU.
+    while threads < plan.threadsWanted, threads < 2 || threads < 2 * Processors.allowed.count {
       guard isServer || !Allocation.isLimited, let thread = try? Thread("warm", { self.run() }) else { break }
       thread.detach()
       threads += 1
@@ -213,24 +234,21 @@ final class PageCache: @unchecked Sendable {
     while goesOn {
       Forks.delay()
       monitor.lock()
-      awaitGap()
-      goesOn = takeNextStep()
-      if !goesOn { threads -= 1 }
-      monitor.signal()
-      leave()
-    }
-  }
-
-  private func awaitGap() {
-    while plan.isPassing, !isClosed {
-      let remaining = min(1, Double(plan.stepCount) / Double(regions))
-      guard let start_ns = pace.begin(remaining: remaining, now_ns: monotonicNanoseconds()) else { return }
-      monitor.wait(until_ns: start_ns)
+      let hasStepped = takeNextStep()
+      let eagerStart_ns = hasStepped || isClosed ? nil : plan.eagerStart_ns
+      goesOn = hasStepped || eagerStart_ns != nil
+      if !goesOn {
+        threads -= 1
+        monitor.signal()
+      }
+      Forks.allow()
+      if let eagerStart_ns { monitor.wait(until_ns: eagerStart_ns) }
+      monitor.unlock()
     }
   }
 
   private func takeNextStep() -> Bool {
-    guard !isClosed, let (step, earlier) = plan.next() else { return false }
+    guard !isClosed, let (step, earlier) = plan.next(now_ns: monotonicNanoseconds()) else { return false }
     take(step, earlier: earlier)
     return true
   }
@@ -244,23 +262,25 @@ final class PageCache: @unchecked Sendable {
     let (before, start_ns) = (ThreadReads(), monotonicNanoseconds())
     warmer.warm(step, count: count) { monitor.locked { unmap(step.region) } }
     let after = ThreadReads()
-    let usedDisk = after != before
-    let isLost = usedDisk && earlier.map { warmer.isEvicted($0, count: earlierCount) } == true
+    var outcome = WarmingPlan.Outcome()
+    // The readers' own misses have often read a few pages of the region.
+    if after.bytes - before.bytes >= WarmingPlan.regionBytes / 8 * 7 {
+      outcome.took_ns = monotonicNanoseconds() - start_ns
+    }
+    if let earlier, after != before || step.kind == .pieces, warmer.isEvicted(earlier, count: earlierCount) {
+      (outcome.isEarlierLost, outcome.isMemoryFull) = (true, MemoryLimit.isFull)
+    }
     monitor.lock()
     stepsInProgress -= 1
-    hasRead = hasRead || usedDisk
-    let now_ns = monotonicNanoseconds()
-    pace.noteEnd(
-      hasRead: after.bytes - before.bytes >= WarmingPlan.regionBytes / 8 * 7, took_ns: now_ns - start_ns, now_ns: now_ns
-    )
-    plan.finish(step, isEarlierLost: isLost, isLast: stepsInProgress == 0, now_ns: now_ns)
-    if isServer, pace.isDiskFast { plan.isDiskFast = true }
-    if !plan.isPassing { pace = WarmingPace() }
+    hasRead = hasRead || after != before
+    plan.finish(step, outcome, now_ns: monotonicNanoseconds())
     if plan.isWarm, fits {
       setReadsSinglePages(false)
       isUnwarmed.store(false, ordering: .relaxed)
     }
-    monitor.signal()
+    // The step may have shown that the disk is fast enough for more threads.
+    if threads > 0 { startThreads() }
+    if isClosed { monitor.signal() }
   }
 
   private func unmap(_ region: Int) {

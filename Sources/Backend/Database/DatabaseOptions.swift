@@ -50,6 +50,9 @@ public struct DatabaseOptions: Sendable {
   /// 6.6, and on ext4 from 6.16. They speed up random gets. On ext4 they slow down small durable commits, because each
   /// write visits all 512 blocks of its huge page. Later readers follow a writer that does not take turns.
   public var hugePages = true
+  /// Whether reads that keep missing the page cache make the engine read the rest of the file in the background, if it fits
+  /// in memory. If false, only scans read ahead, and a file that gets load page by page has no huge pages.
+  public var warmsCache = true
   /// The free space that the file may add to speed up writes, as a fraction of the live data. Only large, scattered
   /// updates to a large database, with syncs between them, cause this growth. With 0, the file grows only when it has
   /// no free page.

@@ -189,7 +189,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     if let owner {
       cache = owner.cache
     } else {
-      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, isServer: reservesAhead)
+      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, options)
     }
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()

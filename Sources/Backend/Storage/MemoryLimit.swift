@@ -44,13 +44,27 @@ package enum MemoryLimit {
 
   static func isExceeded(by size: UInt64) -> Bool { size > large.load(ordering: .relaxed) }
 
+  /// Whether new pages can be cached only by evicting others. It reads several files.
+  static var isFull: Bool {
+    if sysconf(Int32(_SC_AVPHYS_PAGES)) < sysconf(Int32(_SC_PHYS_PAGES)) / 20 { return true }
+    return isFull(ControlGroup.all(of: "memory"), number(in:))
+  }
+
+  /// Whether a group uses 95% of its limit. `number` is as for `smallest`.
+  static func isFull(_ groups: [ControlGroup], _ number: (String) -> UInt64?) -> Bool {
+    groups.contains { group in
+      let used = number(group.folder + (group.isUnified ? "/memory.current" : "/memory.usage_in_bytes")) ?? 0
+      return smallest(of: [group], number).map { used >= $0 / 20 * 19 } == true
+    }
+  }
+
   private static let physical =
     UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(max(0, sysconf(Int32(_SC_PAGESIZE))))
 
   /// The smallest limit on the way from the process's group to the root.
-  private static var controlGroup: UInt64? {
-    smallest(of: ControlGroup.all(of: "memory")) { ControlGroup.text($0).flatMap { UInt64($0) } }
-  }
+  private static var controlGroup: UInt64? { smallest(of: ControlGroup.all(of: "memory"), number(in:)) }
+
+  private static func number(in path: String) -> UInt64? { ControlGroup.text(path).flatMap { UInt64($0) } }
 
   /// `limit` returns the number in a file, or nil if the file is missing or contains "max". Above `memory.high`, cgroup
   /// v2 throttles the process and reclaims its page cache, so that counts as a limit too.

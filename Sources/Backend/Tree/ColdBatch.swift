@@ -21,8 +21,12 @@ extension TreeView {
       return 1
     }
     let loaded = TreeView(source: source.unmetered, root: root)
-    // A long key may need the runs of other keys with the same first bytes.
-    for i in 0..<count { values[i] = try keys[i].count > source.keyMax ? get(keys[i]) : loaded.get(keys[i]) }
+    for i in 0..<count {
+      // A long key may need the runs of other keys with the same first bytes.
+      values[i] =
+        try keys[i].count > source.keyMax
+        ? get(keys[i]) : source.waiting { () throws(DatabaseError) in try loaded.get(keys[i]) }
+    }
     return count
   }
 
@@ -92,17 +96,20 @@ private struct BatchRequests {
   private static var request_ns: Int { 2_000 }
 
   private var requests: PageRequests
-  private let meter: MissMeter?
+  private let source: PageSource
   private var longestWait_ns = 0
   private var runs: [(first: PageID, count: Int)] = []
   private var submitted = 0
   /// Near the root, many keys share a page.
   private var recent = InlineArray<256, PageID>(repeating: 0)
 
-  init(_ source: PageSource) { (requests, meter) = (PageRequests(source), source.meter) }
+  init(_ source: PageSource) { (requests, self.source) = (PageRequests(source), source) }
 
   mutating func add(_ first: PageID, count: Int = 1) {
-    if exchange(&recent[Int(first % 256)], with: first) != first { runs.append((first, count)) }
+    guard exchange(&recent[Int(first % 256)], with: first) != first else { return }
+    runs.append((first, count))
+    // The lookups that verify these pages have no meter.
+    if first < source.limit, source.verified?.contains(first) == false { source.noteFirstUse(pages: count) }
   }
 
   /// In a full cache, the new pages evict some of the batch's other pages, each of which would then be read alone.
@@ -110,6 +117,7 @@ private struct BatchRequests {
   mutating func submit(renews: Bool) {
     var first = exchange(&submitted, with: runs.count)
     guard first < runs.count else { return }
+    defer { requests.finish() }
     for _ in 0...Self.renewalsMax {
       let before = renews ? ThreadReads() : nil
       for run in runs[first...] { requests.add(run.first, count: run.count) }
@@ -121,20 +129,21 @@ private struct BatchRequests {
 
   private func isRenewalDue(afterReading bytes: Int) -> Bool {
     let evicted = Double(runs.reduce(0) { $0 + $1.count }) * Double(bytes) / Double(MemoryLimit.bytes)
-    return (evicted - 1) * Double(meter?.latency_ns ?? 0) > Double(runs.count * Self.request_ns)
+    return (evicted - 1) * Double(source.meter?.latency_ns ?? 0) > Double(runs.count * Self.request_ns)
   }
 
   /// Runs a read of a requested page. The longest stands for the disk's latency.
   @inline(__always) mutating func timing<R>(_ read: () -> R) -> R {
     let start = nt_rough_nanoseconds()
-    defer { longestWait_ns = max(longestWait_ns, nt_rough_nanoseconds() &- start) }
+    defer {
+      let took_ns = nt_rough_nanoseconds() &- start
+      longestWait_ns = max(longestWait_ns, took_ns)
+      source.meter?.noteWait(took_ns)
+    }
     return read()
   }
 
-  mutating func finish() {
-    if longestWait_ns >= MissPolicy.slow_ns { meter?.state.pointee.policy.noteLatency(longestWait_ns) }
-    requests.finish()
-  }
+  func finish() { if longestWait_ns >= MissPolicy.slow_ns { source.meter?.noteLatency(longestWait_ns) } }
 }
 
 /// How far one lookup has come.
@@ -148,10 +157,8 @@ private struct Way {
   /// Waits for the requested branch, and returns its child for the key. Nil if the branch is corrupt.
   mutating func step(_ source: PageSource, toLevel level: Int) -> PageID? {
     guard let branch = enter(source, level: level + 1).map(BranchPage.init),
-      branch.isWellFormed(pageSize: source.pageSize),
-      branch.prefixLength <= length
+      let index = branch.checkedChildIndex(key, length, pageSize: source.pageSize)
     else { return nil }
-    let index = branch.childIndex(key, length, pageSize: source.pageSize)
     (page, child) = (branch.page, index)
     return branch.child(index)
   }

@@ -109,7 +109,7 @@ extension TreeView {
         ? getCold(rest, into: values + done, isTooLarge: &isTooLarge) : getWarm(rest, into: values + done)
     }
     // The caller reads the values only now, when the first may have been evicted again.
-    if isTooLarge { source.meter?.state.pointee.cache?.allowReadAhead() }
+    if isTooLarge { source.meter?.cache?.allowReadAhead() }
   }
 
   /// Gets at least the first of the keys, and returns how many.

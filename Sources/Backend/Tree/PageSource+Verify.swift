@@ -14,6 +14,7 @@ extension PageSource {
   func verify(child i: Int, of branch: BranchPage, level: Int, _ verified: VerifiedPages) throws(DatabaseError) {
     prefetch(lines: 0..<16, of: address(branch.child(i)))
     branch.prefetchFences(of: i, pageSize: pageSize)
+    if isCold, awaitFirstUse(of: branch.child(i), isBranch: level > 0), level > 0 { requestSiblings(of: i, in: branch) }
     try verify(branch.child(i), level: level, verified) { branch.fault(ofChild: i, $0, PageGeometry(known: pageSize)) }
   }
 
@@ -59,6 +60,11 @@ extension PageSource {
       }
     }
     let page = address(run.first)
+    if isCold {
+      noteFirstUse(pages: pages)
+      // The last page arrives last, unless the run is too long to have been requested whole.
+      waiting { nt_touch(page + (pages <= windowPages ? pages &- 1 : 0) &* pageSize) }
+    }
     try check(PageHeader(page), of: run, in: leaf)
     if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
     guard PageHeader(page).isOverflowIntact, nt_crc32c(0, page + headerSize, Int(run.length)) == run.crc else {

@@ -12,13 +12,16 @@ struct ScanWindow {
   /// that compete for memory settle on their shares.
   private var cut: (size: Int, used: Int)?
 
-  /// The first pages come quickly, because each round waits for the disk's latency.
   private var size: Int {
-    min(max(min(used + used / 2, 128), used / 2), cut.map { $0.size + (used - $0.used) / 16 } ?? .max, 1024)
+    // Each round waits for the disk's latency, so the window first grows by more than the scan has used. From 128 pages
+    // on, a round takes about as long as that latency, and the window is half of what has been used.
+    let grown = max(min(used + used / 2, 128), used / 2)
+    // After a cut, it regains a page for every 16 that are used.
+    return min(grown, cut.map { $0.size + (used - $0.used) / 16 } ?? .max, PageSource.windowPagesMax)
   }
 
   /// Whether the scan is long enough, and has the memory, to read megabytes more than its window.
-  var allowsRegions: Bool { size >= (cut == nil ? 256 : 1024) }
+  var allowsRegions: Bool { size >= (cut == nil ? 256 : PageSource.windowPagesMax) }
 
   /// The pages to request now. It waits until half of the window is used, so that adjacent pages share a request.
   func wanted(within sizes: ClosedRange<Int>) -> Int {
@@ -63,7 +66,7 @@ struct ReadAhead {
       var left = walk.skip(leaves.ahead, &requests) ? wanted : 0
       // The branches go first, because the next requests will have to wait for them. In a streak they arrive with their
       // regions.
-      if left > 0, !leaves.allowsRegions || source.meter?.state.pointee.streak.isActive == false {
+      if left > 0, !leaves.allowsRegions || source.meter?.isInStreak == false {
         walk.requestBranches(within: 2 * wanted, &requests)
       }
       while left > 0 {

@@ -38,12 +38,11 @@ package final class ResidencyGuard {
 
   /// Nil if the database is not on a disk, or does not verify its reads.
   package init?(_ view: SnapshotView) {
-    guard let cache = view.meter.state.pointee.cache, let verified = view.verified,
+    guard let cache = view.meter.cache, let verified = view.verified,
       let resident = try? VerifiedPages(pages: 0, of: verified.capacity, newest: 0)
     else { return nil }
     (self.cache, self.verified, self.resident, meter) = (cache, verified, resident, MissMeter(nil))
-    meter.state.pointee.policy.stopTiming()
-    meter.state.pointee.residency = .passUnretained(self)
+    meter.attach(self)
   }
 
   deinit {
@@ -79,11 +78,12 @@ package final class ResidencyGuard {
     let isKnown = known?.page == run.first
     let isResident =
       isKnown
-      ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes, latency_ns: meter.latency_ns)
+      ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes)
     guard isResident else {
       (missing, known, hasMissed) = (run, (run.first, false), true)
       throw .notInMemory
     }
+    if !verified.contains(run.first) { cache.noteGuardedUse(pages: max(1, bytes / 4096)) }
     try read(
       PageSource(
         base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
@@ -102,29 +102,33 @@ package final class ResidencyGuard {
 }
 
 extension PageSource {
-  var residency: ResidencyGuard? { meter?.state.pointee.residency?.takeUnretainedValue() }
+  var residency: ResidencyGuard? { meter?.residency?.takeUnretainedValue() }
 
   /// Whether a scan may touch pages before it needs them.
-  @inline(__always) var touchesAhead: Bool { !isCold && _fastPath(meter?.state.pointee.residency == nil) }
+  @inline(__always) var touchesAhead: Bool { !isCold && _fastPath(meter?.residency == nil) }
 }
 
 extension SnapshotView {
+  /// Whether the reader's recent reads have missed the page cache.
+  package var isCold: Bool { @inline(__always) get { meter.isCold } }
+
   /// Makes the reader cold, for a read that is known to need the disk.
-  package func expectMisses() {
-    if meter.state.pointee.cache != nil { meter.state.pointee.policy.note(misses: MissPolicy.coldReadsMax, in: 0) }
-  }
+  package func expectMisses() { if meter.cache != nil { meter.expectMisses() } }
 
   /// Reads pages that a guarded view has lacked. They may have been freed since, and the file may have shrunk.
   package func load(_ spans: [PageSpan]) {
     var requests = PageRequests(source, mayReadRegions: false)
     let spans = spans.filter { Int($0.first) + $0.count <= source.limit }
     for span in spans { requests.add(span.first, count: span.count) }
-    requests.finish()
+    if !requests.finish(), meter.cache?.checksByReading == true, let last = spans.last {
+      meter.report(pages: spans.reduce(0) { $0 + $1.count }, requests: spans.count, at: Int(last.first) << Int(shift))
+    }
     let start = nt_rough_nanoseconds()
     for span in spans {
-      meter.state.pointee.cache?.awaitPages(
-        base, offset: Int(span.first) << Int(shift), count: span.count << Int(shift))
+      meter.cache?.awaitPages(base, offset: Int(span.first) << Int(shift), count: span.count << Int(shift))
     }
-    if spans.count == 1 { meter.state.pointee.policy.noteLatency(nt_rough_nanoseconds() &- start) }
+    let took_ns = nt_rough_nanoseconds() &- start
+    meter.noteWait(took_ns)
+    if spans.count == 1 { meter.noteLatency(took_ns) }
   }
 }

@@ -44,7 +44,7 @@ struct ServerOptions: Sendable {
     clientBufferBytes = min(bufferBytes, Self.clientBufferBytesMax)
     node.watch.allStreamsBytes = min(bufferBytes, Self.watchBufferBytesMax)
     node.database.slack = 0
-    node.warmsCache = true
+    node.warmsAtStart = true
     reactors.count = min(Processors.count, 32)
     #if DEBUG || TEST_CLOCK
       if ClockOffset.isInFile { lengthenTimeouts() }

@@ -63,10 +63,10 @@ func bytesRead(_ body: () throws -> Void) rethrows -> Int {
 }
 
 extension PageSource {
-  var requests: Int { meter?.state.pointee.requests ?? 0 }
+  var requests: Int { meter?.requests ?? 0 }
 
   /// Makes the reader cold without a clock.
-  func assumeMisses() { meter?.state.pointee.policy.note(misses: MissPolicy.coldReadsMax, in: 0) }
+  func assumeMisses() { meter?.expectMisses() }
 }
 
 extension Database {

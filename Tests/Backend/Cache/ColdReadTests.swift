@@ -157,7 +157,8 @@ import Testing
     try file.with(fits: true) { database in
       #expect(try mappingFlags(at: database.store.base).contains("rr"))
       try database.withTree { tree in
-        for i in file.picks(300) {
+        // How many gets that takes depends on the disk, but at the latest a twelfth of the pages must miss.
+        for i in file.picks(5_000) where database.expectsMisses {
           _ = try tree.value(file.key(i))
           database.cache?.awaitWarming()
         }
@@ -168,6 +169,39 @@ import Testing
       }
       let huge = try hugeBytes(at: database.store.base)
       #expect(database.hugePages?.areRequested == true ? huge >= possible / 2 : huge == 0)
+    }
+  }
+
+  @Test func withoutWarmingOnlyTheMissedPagesAreRead() throws {
+    let file = try ColdFile(count: 150_000, size: 200)
+    file.options.warmsCache = false
+    try file.with(fits: true) { database in
+      database.startWarming()
+      try database.withTree { tree in
+        for i in file.picks(1_500) { _ = try tree.value(file.key(i)) }
+      }
+      database.cache?.awaitWarming()
+      let regions = stride(from: 0, to: Int(database.store.size), by: 2 << 20)
+      #expect(regions.reduce(0) { $0 + cachedBytes(database.store.base + $1, 2 << 20) } < 1_700 * 4_096)
+    }
+  }
+
+  /// The file has about 50 branches above its leaves, and the first 32 misses are in other leaves of the first few.
+  @Test func aBranchThatMissesIsFollowedByItsSiblings() throws {
+    let file = try ColdFile(count: 150_000, size: 200)
+    try file.with(fits: true) { database in
+      try database.withTree { tree in
+        let root = BranchPage(tree.source.address(tree.root.page))
+        for i in stride(from: 0, to: 30_000, by: 100) where tree.source.meter?.branches == 0 {
+          _ = try tree.value(file.key(i * 7 % 30_000))
+        }
+        let group = try #require(tree.source.meter?.branches)
+        try #require(tree.root.level == 2 && 2...16 ~= group)
+        let (last, sibling) = (root.count, root.child(root.count / group * group))
+        let bytes = try bytesRead { _ = try tree.source.child(root, last, level: 1) }
+        #expect(bytes >= (last % group + 1) * 4_096)
+        #expect(bytesRead { blackHole(tree.source.address(sibling).load(as: UInt8.self)) } == 0)
+      }
     }
   }
 

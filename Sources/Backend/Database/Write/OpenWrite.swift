@@ -27,6 +27,9 @@ package struct OpenWrite {
 
   package var transaction: UInt64 { batch.transaction }
 
+  /// Whether the writer's recent reads have missed the page cache.
+  package var isCold: Bool { openBatch._withUnsafeGuaranteedRef { $0.isCold } }
+
   /// A longer value cannot lie in a leaf, and a put copies it before it moves or frees any overflow run.
   package var leafValueMax: Int { openBatch._withUnsafeGuaranteedRef { $0.geometry.entryMax } }
 

@@ -84,8 +84,11 @@ extension WriteBatch {
   /// Starts reading a run's first page. Only short runs count as misses, because warming would read all of a long one.
   func requestHeader(of run: OverflowReference) {
     guard run.first < limit else { return }
-    if run.length < 64 << 10 { return source.isCold ? source.request(run.first, count: 1) : source.observe(run.first) }
-    if source.isCold || !isVerified(run.first) { requestPages(source.address(run.first), headerSize) }
+    if run.length < 64 << 10 {
+      if source.isCold { source.request(run.first, count: 1) } else { source.observe(run.first) }
+    } else if source.isCold || !isVerified(run.first) {
+      requestPages(source.address(run.first), headerSize)
+    }
   }
 
   /// Frees what `storeInRun` allocated for an edit that failed.

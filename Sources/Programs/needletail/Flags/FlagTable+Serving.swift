@@ -280,8 +280,8 @@ extension FlagTable {
         "experimental-scrub-rate", integer: \.node.scrub.rate_mib, in: 0...1 << 20,
         "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
       Flag(
-        "experimental-warm-cache", boolean: \.node.warmsCache,
-        "Read the database into the page cache in the background at startup, if it fits in half of the memory."),
+        "experimental-warm-cache", boolean: \.node.database.warmsCache,
+        "Read the database into the page cache in the background, at startup and when reads keep missing the cache."),
       Flag(
         "stop-timeout", integer: \.stop_ms, in: 0...3_600_000,
         "Milliseconds to wait for in-flight requests at shutdown."),

@@ -198,13 +198,25 @@ static inline uint32_t nt_file_system(int fd) {
   return fstatfs(fd, &status) == 0 ? (uint32_t)status.f_type : 0;
 }
 
-/// Whether the page cache holds any of these bytes in a dirty folio: 1 or 0. -1 if the kernel cannot tell, as before Linux 6.5,
-/// or if a seccomp filter forbids asking.
-static inline int nt_has_dirty(int fd, long offset, long count) {
-  if (!nt_may_call(NT_CALL_CACHESTAT)) return -1;
+/// The pages of a file's range in the page cache. `cached` includes those that are still being read.
+struct nt_cache_pages { uint64_t cached, dirty, writeback, evicted, recently_evicted; };
+
+/// 0, or -1 if the kernel cannot tell, as before Linux 6.5, or if a seccomp filter forbids asking.
+static inline int nt_cache_status(int fd, long offset, long count, struct nt_cache_pages *_Nonnull pages) {
   uint64_t range[2] = {(uint64_t)offset, (uint64_t)count};
-  struct { uint64_t cached, dirty, writeback, evicted, recently_evicted; } pages;
-  return syscall(NT_SYS_CACHESTAT, fd, range, &pages, 0) == 0 ? pages.dirty > 0 : -1;
+  return nt_may_call(NT_CALL_CACHESTAT) && syscall(NT_SYS_CACHESTAT, fd, range, pages, 0) == 0 ? 0 : -1;
+}
+
+/// Whether the page cache holds any of these bytes in a dirty folio: 1 or 0, and -1 if that is unknown.
+static inline int nt_has_dirty(int fd, long offset, long count) {
+  struct nt_cache_pages pages;
+  return nt_cache_status(fd, offset, count, &pages) == 0 ? pages.dirty > 0 : -1;
+}
+
+/// How many of these pages the page cache holds or is reading. -1 if that is unknown.
+static inline long nt_present_pages(int fd, long offset, long count) {
+  struct nt_cache_pages pages;
+  return nt_cache_status(fd, offset, count, &pages) == 0 ? (long)pages.cached : -1;
 }
 
 /// 0 if the page cache lacks the byte at `offset`, and the kernel may then start reading it. Otherwise 1, also if the
