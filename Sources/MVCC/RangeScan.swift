@@ -122,6 +122,8 @@ struct HistoricalScan: ~Copyable, RangeScan {
   private let descends: Bool
   private let entriesMax: Int
   private var history: History
+  /// The changed keys ahead whose old versions have been requested.
+  private var requested = 0
   private let budget: ReadBudget
   /// Tombstones up to this revision may be removed on one member and not yet on another, so they are not charged to the
   /// budget of a command.
@@ -160,6 +162,7 @@ struct HistoricalScan: ~Copyable, RangeScan {
       let newest = isLive ? try Version(record: record) : try Version(tombstone: record)
       if newest.revision.main > revision {
         budget.spend(HistoricalScan.historyCost)
+        if living.isCold { willReadHistory(of: key) }
       } else if !isLive, newest.revision.main <= uncounted {
         budget.spend(-1)
       }
@@ -167,6 +170,14 @@ struct HistoricalScan: ~Copyable, RangeScan {
       entry.fields = version.fields
       return true
     }
+  }
+
+  @inline(never) private mutating func willReadHistory(of key: UnsafeRawBufferPointer) {
+    if requested <= 0, range.kind != .single {
+      requested = HistoryScout(range, at: revision, descends: descends).request(
+        from: key, entriesMax: entriesMax, current: living.tree, graveyard: dead.tree, &history)
+    }
+    requested -= 1
   }
 
   /// Moves to whichever cursor's key is next in scan order. Returns false when both are past the range.

@@ -98,6 +98,27 @@ extension WriteBatch {
     }
   }
 
+  /// The range has live and deleted keys, all of which have changed since the revision.
+  @Test(arguments: [false, true]) func aScanAtAPastRevisionRequestsOldVersionsTogether(descends: Bool) throws {
+    _ = try fixture.commit(stride(from: 0, to: keys.count, by: 3).map { Fixture.delete(keys[$0], [], false) })
+    let view = fixture.reader.pin()
+    evict()
+    view.expectMisses()
+    try withSpans([keys[1_000], keys[3_000]]) { bounds in
+      let (store, range) = (fixture.store, KeyRange(key: bounds[0], rangeEnd: bounds[1]))
+      let reader = RangeReader(store: store, state: store.state(view), range: range, revision: 4_001, bound: .max)
+      var scan = HistoricalScan(reader, descends: descends)
+      var entry = ScanEntry()
+      var (found, stepsWithReads, goesOn) = ([Bytes](), 0, true)
+      while goesOn {
+        if try pagesRead({ goesOn = try scan.next(&entry) }) > 0 { stepsWithReads += 1 }
+        if goesOn, entry.fields.last == 0 { found.append(Bytes(entry.key)) }
+      }
+      #expect((descends ? found.reversed() : found) == Array(keys[1_000..<3_000]))
+      #expect(stepsWithReads < 60, "for over 700 pages of the log")
+    }
+  }
+
   @Test func requestedVersionsNeedNoFurtherRead() throws {
     let view = fixture.reader.pin()
     evict()
