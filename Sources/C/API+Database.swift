@@ -67,12 +67,14 @@ extension DatabaseOptions {
       throw .invalid("nt_options sets a field that this release does not have")
     }
     let flags = try Flags(
-      options.pointee.flags, allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS)
+      options.pointee.flags,
+      allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS | NT_NO_WARMING)
     shared = flags.hasAny(NT_SHARED | NT_TAKE_TURNS)
     takesTurns = flags.hasAny(NT_TAKE_TURNS)
     immutable = flags.hasAny(NT_IMMUTABLE)
     readOnly = flags.hasAny(NT_READ_ONLY | NT_IMMUTABLE)
     create = flags.hasAny(NT_CREATE)
+    warmsCache = !flags.hasAny(NT_NO_WARMING)
     // No file has more than 2³¹ pages of 64 KiB.
     if options.pointee.max_bytes != 0 { reservation = min(options.pointee.max_bytes, 1 << 47) }
   }

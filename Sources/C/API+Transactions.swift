@@ -93,6 +93,12 @@ private func endTurn(_ handle: DatabasePointer) {
   return transaction.pointee.id
 }
 
+@c @implementation public func nt_txn_is_cold(_ txn: OpaquePointer?) -> Int32 {
+  guard let transaction = TransactionPointer(txn), transaction.pointee.home.isHere else { return 0 }
+  if _fastPath(transaction.isReading) { return transaction.pointee.snapshot?.isCold == true ? 1 : 0 }
+  return transaction.pointee.write?.isCold == true ? 1 : 0
+}
+
 @c @implementation public func nt_txn_set_memory(_ txn: OpaquePointer?, _ bytes: UInt64) -> Int32 {
   status { () throws(Failure) in
     try TransactionPointer(checking: txn).checkedWrite().setMemory(bytes: bytes == 0 ? nil : Int(clamping: bytes))

@@ -21,6 +21,7 @@ static void null_pointers(void) {
   INVALID(nt_sync_timed(NULL, &count));
   INVALID(nt_sync_timed(db, NULL));
   INVALID(nt_txn_check_entries(NULL));
+  CHECK(!nt_txn_is_cold(NULL));
   INVALID(nt_info(db, NULL));
   INVALID(nt_readers(db, NULL, NULL));
   INVALID(nt_begin(NULL, 0, &out));

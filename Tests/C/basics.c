@@ -101,7 +101,7 @@ static void statistics(void) {
   OK(nt_info(db, &info));
   CHECK(info.page_size == 4096 && info.max_key_size == NT_KEY_MAX && info.readers == 1 && !info.exceeds_memory);
   CHECK(info.last_txn_id == nt_txn_id(txn) && info.live_bytes > 120000 && info.file_bytes > info.live_bytes);
-  CHECK(nt_abi_version() == NT_ABI_VERSION);
+  CHECK(nt_abi_version() == NT_ABI_VERSION && !nt_txn_is_cold(txn));
   nt_abort(txn);
   OK(nt_close(db));
 }

@@ -94,7 +94,7 @@ static int open_attachment(const Attachment *inherited, const char *file, uint32
 /* Opens the file once. On success the result replaces the previous attachment, whose transactions stay valid. */
 static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
-  uint32_t flags = open_flags(env);
+  uint32_t flags = open_flags(env) | (env->warms ? 0 : NT_NO_WARMING);
   env->process.opening = true;
   env->process.busy++;
   PyThreadState *thread = PyEval_SaveThread();

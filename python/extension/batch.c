@@ -64,7 +64,7 @@ static bool batch_hide_names(Batch *batch, Transaction *txn) {
 
 static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
   if (has_flag(db, INTEGER_KEYS) && !batch_encode_keys(batch, txn, db)) return false;
-  bool waits_for_disk = txn->env->exceeds_memory;
+  bool waits_for_disk = transaction_may_wait(txn);
   PyThreadState *thread = transaction_suspend(txn, waits_for_disk || batch->count >= MIN_KEYS_WITHOUT_GIL);
   int code = nt_get_many(txn->handle, tree, (size_t)batch->count, batch->keys, batch->values);
   if (code == NT_OK && waits_for_disk && !txn->buffers) {

@@ -54,7 +54,10 @@ static int move_handle(Cursor *cursor, int operation, nt_bytes *key, nt_bytes *v
 bool cursor_move_handle(Cursor *cursor, int operation, Part parts, Entry *entry) {
   if (cursor->deleted_key && !gap_leave(cursor, &operation)) return false;
   nt_bytes *value = parts & PART_VALUE ? &entry->value : NULL;
-  PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
+  /* A cold scan reads ahead, and few of its steps wait. Beside a busy thread, each release would cost a switch interval. */
+  bool is_step = operation == NT_NEXT || operation == NT_PREV || operation == NT_CURRENT;
+  PyThreadState *thread =
+      transaction_suspend(cursor->txn, is_step ? cursor->txn->env->exceeds_memory : transaction_may_wait(cursor->txn));
   int code = move_handle(cursor, operation, &entry->key, value);
   /* As in LMDB, a cursor whose entry was deleted shows the next one. */
   if (code == NT_NOT_FOUND && operation == NT_CURRENT) code = move_handle(cursor, NT_NEXT, &entry->key, value);

@@ -140,7 +140,7 @@ PyObject *duplicates_count(Cursor *cursor) {
   nt_bytes stored = has_lost_key(cursor) && cursor->on_entry ? cursor->last_key : pair_key(&cursor->key);
   if (!pair_take_key(&first, stored) || !pair_pass_key(&past, stored)) return NULL;
   uint64_t from, to;
-  PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
+  PyThreadState *thread = transaction_suspend(cursor->txn, transaction_may_wait(cursor->txn));
   int code = nt_rank(cursor->txn->handle, tree, pair_bytes(&first), &from);
   if (code == NT_OK) code = nt_rank(cursor->txn->handle, tree, pair_bytes(&past), &to);
   transaction_resume(cursor->txn, thread);

@@ -13,7 +13,7 @@ static int open_finder(Transaction *txn, nt_tree *tree) {
 }
 
 int finder_seek(Transaction *txn, nt_tree *tree, nt_bytes *key) {
-  PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
+  PyThreadState *thread = transaction_suspend(txn, transaction_may_wait(txn));
   int code = open_finder(txn, tree);
   if (code == NT_OK) code = nt_cursor_get(txn->finder, NT_SEEK, key, NULL);
   transaction_resume(txn, thread);

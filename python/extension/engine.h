@@ -109,7 +109,7 @@ typedef struct {
   PyObject_HEAD
   const Types *types;
   PyObject *file; /* bytes: the absolute path; NULL before __init__ */
-  bool readonly, immutable, durable, closed, exceeds_memory;
+  bool readonly, immutable, durable, warms, closed, exceeds_memory;
   uint64_t txn_memory; /* for nt_txn_set_memory; 0 means the default */
   bool has_opened; /* only the first open creates the file */
   const Attachment *inherited; /* an ancestor's, until this process has opened its file; never freed */
@@ -330,6 +330,10 @@ bool transaction_wait(Transaction *txn);
 bool transaction_enter(Transaction *txn);
 /* txn must be active and not busy. */
 void transaction_abort(Transaction *txn, TransactionState state);
+/* Whether the next read is likely to wait for the disk, so that other threads should run meanwhile. */
+static inline bool transaction_may_wait(const Transaction *txn) {
+  return txn->env->exceeds_memory || nt_txn_is_cold(txn->handle);
+}
 /* Releases the GIL if that is wanted and possible. transaction_resume accepts either result. */
 PyThreadState *transaction_suspend(Transaction *txn, bool wanted);
 void transaction_resume(Transaction *txn, PyThreadState *thread);

@@ -16,9 +16,10 @@ static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), 
 
 static PyObject *environment_configure(Environment *env, PyObject *args) {
   PyObject *file;
-  int readonly, immutable, durable;
+  int readonly, immutable, durable, warms;
   long long txn_memory;
-  if (!PyArg_ParseTuple(args, "O&pppL", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable, &txn_memory))
+  if (!PyArg_ParseTuple(args, "O&ppppL", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable, &warms,
+                        &txn_memory))
     return NULL;
   if (env->file) {
     Py_DECREF(file);
@@ -28,6 +29,7 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
   env->readonly = readonly;
   env->immutable = immutable;
   env->durable = durable;
+  env->warms = warms;
   env->txn_memory = (uint64_t)txn_memory;
   Py_RETURN_NONE;
 }

@@ -8,7 +8,7 @@ static bool enter(Transaction *txn, PyObject *object, Database **db, nt_tree **t
 
 /* A get from memory is too short to repay releasing the GIL. value may be NULL. */
 static int search(Transaction *txn, nt_tree *tree, nt_bytes key, nt_bytes *value) {
-  PyThreadState *thread = transaction_suspend(txn, txn->env->exceeds_memory);
+  PyThreadState *thread = transaction_suspend(txn, transaction_may_wait(txn));
   int code = nt_get(txn->handle, tree, key, value);
   if (thread && value && code == NT_OK && !txn->buffers) fault_in(*value);
   transaction_resume(txn, thread);

@@ -99,6 +99,8 @@ class Environment(BaseEnvironment):
     txn_memory is the most memory, in bytes, that a write transaction uses for its changes. A larger transaction writes
     some of them early, and stays atomic. The default is 200 MiB, or an eighth of the memory limit if that is less.
 
+    warm=False keeps the engine from reading the rest of an uncached file in the background when reads keep missing the cache.
+
     After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
     """
 
@@ -111,12 +113,12 @@ class Environment(BaseEnvironment):
         subdir: bool = True, readonly: bool = False, metasync: bool = True, sync: bool = True, map_async: bool = False,
         mode: int = 0o755, create: bool = True, readahead: bool = True, writemap: bool = False, meminit: bool = True,
         max_readers: int = 126, max_dbs: int = 0, max_spare_txns: int = 0, lock: bool = True,
-        *, txn_memory: int | None = None,
+        *, txn_memory: int | None = None, warm: bool = True,
     ) -> None:
         check_size("txn_memory", txn_memory, maximum=sys.maxsize)
         check_size("map_size", map_size)
         flags = {"subdir": subdir, "readonly": readonly, "metasync": metasync, "sync": sync, "map_async": map_async,
-                 "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock}
+                 "readahead": readahead, "writemap": writemap, "meminit": meminit, "lock": lock, "warm": warm}
         path = os.fsdecode(path)
         with self._restating(path):
             check_not_empty(path)
@@ -160,7 +162,8 @@ class Environment(BaseEnvironment):
 
     def _set_options(self, path: str, file: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         immutable = flags["readonly"] and not flags["lock"]
-        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], txn_memory)
+        # The pickles of earlier releases lack "warm".
+        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], flags.get("warm", True), txn_memory)
         self._path, self._absolute_path, self._data_file, self._flags = path, absolute(path), absolute(file), flags
 
     def __enter__(self) -> Self:
@@ -293,7 +296,7 @@ class Environment(BaseEnvironment):
     def flags(self) -> dict[str, bool]:
         """Return the Boolean arguments that the environment was opened with."""
         self._check_open()
-        return self._flags | {"readonly": self.readonly}
+        return {name: value for name, value in self._flags.items() if name != "warm"} | {"readonly": self.readonly}
 
     def max_key_size(self) -> int:
         """Return the maximum size of a key in bytes."""

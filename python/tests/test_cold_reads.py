@@ -63,6 +63,36 @@ def test_ten_gets_read_little(cold):
     assert 512 * (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - before) < 1_000_000
 
 
+@pytest.mark.parametrize("opening", ["needletail.open(sys.argv[1], readonly=True, warm=False)",
+                                     "pickle.loads(pickle.dumps(needletail.open(sys.argv[1], readonly=True, warm=False)))"])
+def test_warming_can_be_turned_off(cold, opening):
+    run(cold, f"""
+import pickle
+env.close()
+env = {opening}
+assert "warm" not in env.flags()
+before = bytes_read()
+with env.begin() as txn:
+    assert all(map(txn.get, keys[:2000]))
+assert bytes_read() - before < 2300 * 4096
+""")
+
+
+@pytest.mark.parametrize("read", ["txn.get", "txn.contains", "txn.cursor().set_range", "lambda key: txn.get_many([key])"])
+def test_a_cold_reader_releases_the_gil(cold, read):
+    # With this switch interval, another thread runs only when a call releases the GIL.
+    run(cold, f"""
+import threading
+sys.setswitchinterval(1000)
+gate, ran = threading.Event(), []
+thread = threading.Thread(target=lambda: ran.append(gate.wait()))
+thread.start()
+gate.set()
+with env.begin() as txn:
+    assert all(map({read}, keys)) and ran
+""")
+
+
 @needs_strace
 @pytest.mark.parametrize("forks", [False, True])
 def test_a_batch_requests_all_its_leaves_at_once(cold, forks):
