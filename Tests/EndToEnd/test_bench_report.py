@@ -159,6 +159,13 @@ def test_warnings_about_engines(bench: Bench, fields: Row, warning: str) -> None
     assert warning in bench.report(lines + [line | fields | {"label": "other"} for line in lines])
 
 
+def test_a_long_cold_run_beside_a_short_one_may_fill_the_cache(bench: Bench) -> None:
+    short, long = (steady(1e5, suite="engine", cache="cold", variant=f"thin {thin}", p50_ns=p50_ns, conditions={"timing": "every read", "thin": thin})
+                   for thin, p50_ns in (("250", 1e5), ("1", 900)))
+    assert "an earlier read had cached" in bench.report(long)
+    assert "an earlier read had cached" not in bench.report(short + long)
+
+
 def test_sampled_latencies_are_marked(bench: Bench) -> None:
     assert "all samples" in bench.report(steady(1e5, suite="ycsb", engine="lmdb"))
     old = bench.report(steady(1e5, suite="engine", cache="cold"))

@@ -168,6 +168,17 @@ def test_reads_from_disk_are_compared_with_the_fastest_configuration(checkout: P
     assert "| gets | 40.0 | 5.00 | 10.0 | 80.0 | 0.500× " in (checkout / "docs/performance.md").read_text()
 
 
+def test_a_short_and_a_long_run_from_disk_have_a_line_each(checkout: Path) -> None:
+    engine_rows(checkout, "uncached", {"1": {"lmdb": 10, "backend": 900}, "250": {"lmdb": 10, "backend": 8}}, by="variant")
+    path = checkout / "perf/results/uncached.jsonl"
+    header, *rows = map(json.loads, path.read_text().splitlines())
+    path.write_text("".join(json.dumps(line) + "\n" for line in [header, *(row | {"conditions": {"thin": row["variant"]}} for row in rows)]))
+    replace(checkout / "docs/performance.md", "figure: gets", "figure: uncached")
+    assert figures(checkout, "--render").returncode == 0
+    short, long = (line for line in (checkout / "docs/performance.md").read_text().splitlines() if line.startswith("| gets"))
+    assert short.startswith("| gets, short run | 8.00 | 10.0 | 0.800× ") and long.startswith("| gets, long run | 900 | 10.0 | 90.0× ")
+
+
 def test_picture_follows_the_stored_results(checkout: Path) -> None:
     engine_rows(checkout, "engine", {"a": {"rocksdb": 1, "lmdb": 2, "small-pages": 3, "backend": 4}})
     (checkout / "README.md").write_text("![](docs/latency.svg)\n")

@@ -229,10 +229,22 @@ def fastest(rows: list[Row], engine: str = "") -> list[Row]:
     return max((where(rows, label=label) for label in systems(rows) if label != "backend" and label.startswith(engine)), key=speed)
 
 
+def by_horizon(rows: list[Row]) -> dict[str, list[Row]]:
+    """Groups reads from disk by their test. A test that ran for two lengths has a group for each, and the short ones come first."""
+    def thin(row: Row) -> int:
+        return int(row.get("conditions", {}).get("thin", 1))
+
+    def title(row: Row) -> str:
+        others = {thin(other) for other in where(rows, test=row["test"])} - {thin(row)}
+        return test_title(row) + ("" if not others else ", short run" if thin(row) > max(others) else ", long run")
+
+    return grouped(sorted(rows, key=thin, reverse=True), title)
+
+
 def from_disk(name: str) -> str:
     rows = load(name)
     return table(rows, [f"{rows[0]['n']:,} records, per second", *systems(rows).values(), "Needletail ÷ the fastest other (range)"], (
-        [line, *across(rows, group, rate), ratio(where(group, label="backend"), fastest(group))] for line, group in grouped(rows, test_title).items()))
+        [line, *across(rows, group, rate), ratio(where(group, label="backend"), fastest(group))] for line, group in by_horizon(rows).items()))
 
 
 def duplicates() -> str:
@@ -261,7 +273,7 @@ def cold_headline() -> str:
     """Each read from disk is compared with the read-ahead setting of LMDB that suits it best."""
     disk: dict[str, list[float]] = {}
     for name in FROM_DISK:
-        for title, group in grouped(load(name), test_title).items():
+        for title, group in by_horizon(load(name)).items():
             disk.setdefault(title, []).append(speed(where(group, label="backend")) / speed(fastest(group, "lmdb")))
     worst = {title: min(ratios) for title, ratios in disk.items()}
     return (f"A new process's first gets have {span(shape_ratios('first', 'backend', 'getfirst'))}.\n"

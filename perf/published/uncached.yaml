@@ -7,6 +7,8 @@ configurations:
   backend:        {engine: backend}
   rocksdb:        {engine: rocksdb}
 tests: [get, multiget, multiget256, scan100, full]
-# Few reads, because each leaves its pages in the cache.
-loads: [{cache: cold, thin: 250}]
+loads:
+  # The first 2,000 gets or 40 scans show what warming costs, and 250 times as many show what it gains.
+  - {tests: [get, multiget, multiget256, scan100], cache: cold, thin: 250}
+  - {cache: cold}
 repetitions: 5

@@ -9,7 +9,8 @@ struct BackendOptions {
   private var usesScalarSearch = false
 
   private static let names = [
-    "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "record-hints",
+    "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "warms-cache",
+    "record-hints",
     "head-search", "prefetch", "slack-percent", "shared", "read-only",
   ]
 
@@ -39,6 +40,7 @@ struct BackendOptions {
       case "read-only": database.readOnly = try isOn()
       case "membarrier": database.membarrier = try isOn()
       case "huge-pages": database.hugePages = try isOn()
+      case "warms-cache": database.warmsCache = try isOn()
       case "record-hints": database.usesRecordHints = try isOn()
       case "head-search": usesScalarSearch = try isOn("scalar", "auto")
       case "prefetch": prefetchesKeys = try isOn()

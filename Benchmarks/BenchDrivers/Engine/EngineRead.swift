@@ -17,6 +17,8 @@ package struct EngineRead: Codable {
   package var reopens = false
   /// Some engine of the run has a memory limit. The others are then measured in the same way.
   package var isLimited = false
+  /// The run has the same read with another `thin`.
+  package var namesThin = false
 
   package init(
     test: ReadTest, threads: Int, withWriter: Bool = false, isCold: Bool = false, thin: Int = 1,
@@ -54,7 +56,9 @@ package struct EngineRead: Codable {
 
   /// The settings that distinguish it from other reads with the same test and threads.
   package var details: [String] {
-    [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }].compactMap { $0 }
+    [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }, namesThin ? "thin \(thin)" : nil].compactMap {
+      $0
+    }
   }
 
   package var title: String { (["\(testName) × \(threads)"] + details).joined(separator: ", ") }

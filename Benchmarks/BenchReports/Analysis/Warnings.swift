@@ -63,10 +63,12 @@ extension Analysis {
     let lines = results.lines.filter { $0.readsDisk && $0.fields.text("suite") == "engine" }
     let lmdb = lines.filter { $0.program.hasPrefix("lmdb") }
     let modes = Set(lmdb.map { $0.fields.text("config").contains("MDB_NORDAHEAD") })
-    // No disk responds within 15 µs.
-    let warmed = lines.filter {
-      $0.fields.text("test") == "get" && !$0.isSampled && Metric.p50.value($0.fields) ?? .infinity < 15_000
-    }.map(\.label.sanitized)
+    let gets = lines.filter { $0.fields.text("test") == "get" && !$0.isSampled }
+    func thin(_ line: ResultLine) -> Int { line.conditions["thin"].flatMap { Int("\($0)") } ?? 1 }
+    // Beside a shorter run, a longer one is meant to fill the cache. No disk responds within 15 µs.
+    let thinnest = gets.map(thin).max()
+    let warmed = gets.filter { thin($0) == thinnest && Metric.p50.value($0.fields) ?? .infinity < 15_000 }
+      .map(\.label.sanitized)
     let found: [String?] = [
       lines.contains(where: \.isSampled)
         ? "Releases before 0.6.0 omit the first reads from their cold latencies, which are too low. Measure again."

@@ -10,7 +10,7 @@ struct EngineMatrix: Suite {
   private func reads(of dataset: Dataset) -> [EngineRead] {
     let reopens = matrix.loads.contains(where: \.inProcesses)
     let isLimited = engines.contains { $0.server.memory != nil }
-    return ReadTest.all.filter { matrix.tests.contains($0.name) }.flatMap { test in
+    let reads = ReadTest.all.filter { matrix.tests.contains($0.name) }.flatMap { test in
       matrix.loads.filter { $0.runs(test.name) && matrix.datasets(of: $0).contains(dataset) }.flatMap { load in
         load.threads.flatMap { threads in
           load.isCold.map {
@@ -20,6 +20,11 @@ struct EngineMatrix: Suite {
           }
         }
       }
+    }
+    return reads.map { read in
+      var named = read
+      named.namesThin = reads.contains { $0.title == read.title && $0.thin != read.thin }
+      return named
     }
   }
 
