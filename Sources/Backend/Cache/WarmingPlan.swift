@@ -128,9 +128,9 @@ struct WarmingPlan {
   }
 
   private var hasUnbegun: Bool { begunCount < missesByRegion.count }
-  private var isOverdue: Bool {
-    isPassing && Double(missedPages) >= Self.overdueShare * Double(missesByRegion.count * Self.regionBytes / 4096)
-  }
+  /// The share of the file's pages that have missed.
+  private var missedShare: Double { Double(missedPages) / Double(missesByRegion.count * Self.regionBytes / 4096) }
+  private var isOverdue: Bool { isPassing && missedShare >= Self.overdueShare }
 
   // MARK: Readers
 
@@ -156,6 +156,8 @@ struct WarmingPlan {
       (phase, isDiskFast) = (.counting, miss.latency_ns < 250_000)
       if isPersistent { beginPass(regions: regions) }
     }
+    // A long scan can load the file faster than pieces do. Its misses then end, but its pages are still small.
+    if isPassing, missedShare >= 1 / 2 { phase = .passing(isEager: true) }
     let region = miss.region.flatMap { $0 < regions ? $0 : nil }
     if let region, missesByRegion[region] < Self.regionMisses { missesByRegion[region] += 1 }
     return misses < Self.missesMin ? Advice() : advance(from: region, latency_ns: miss.latency_ns, now_ns: now_ns)

@@ -61,6 +61,15 @@ struct WarmingPlanTests {
     #expect(model.plan.isWarm && (allowsPieces || model.misses < model.pages / 3))
   }
 
+  @Test mutating func aPassEndsAfterAScanThatHasOutrunIt() {
+    var model = WarmingModel(.cloud)
+    let pages = (0..<model.pages).shuffled(using: &random)
+    for first in stride(from: 0, to: pages.count, by: 1_024) { model.read(Array(pages[first...].prefix(1_024))) }
+    #expect(model.warmed.count < model.regions / 2)
+    model.idle(WarmingPlan.quiet_ns)
+    #expect(model.plan.isWarm)
+  }
+
   @Test(arguments: [true, false]) mutating func aPassStandsStillOnceTheProgramHasItsPages(allowsPieces: Bool) {
     var model = WarmingModel(.cloud, allowsPieces: allowsPieces)
     let hot = (0..<model.pages / 100).map { _ in random.below(model.pages) }
