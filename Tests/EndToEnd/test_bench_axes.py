@@ -87,6 +87,13 @@ def test_cold_gets_read_the_disk_even_if_the_open_has_read_the_whole_store(bench
     assert min(run.values("disk_bytes_read_per_op")) > 0
 
 
+def test_loads_that_differ_in_thin_are_ranked_apart(bench: Bench) -> None:
+    write_matrix(bench, "n: 1k", "tests: [get]\nloads: [{cache: cold, thin: 250}, {cache: cold, thin: 10}]")
+    run = bench.measure("matrix m.yaml")
+    assert sorted(run.values("label", "thin")) == [("backend", 10), ("backend", 250), ("lmdb", 10), ("lmdb", 250)]
+    assert "get, thin 250" in run.text and "get, thin 10" in run.text and "(thin" not in run.text
+
+
 def test_a_load_of_engines_has_its_own_tests_and_records(bench: Bench) -> None:
     write_matrix(bench, "n: 100", "tests: [full, getseq]\nloads: [{tests: full}, {tests: getseq, records: {n: 7}}]")
     assert set(bench.measure("matrix m.yaml --n 50").values("test", "n")) == {("full", 50), ("getseq", 7)}

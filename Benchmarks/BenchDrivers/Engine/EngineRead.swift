@@ -17,7 +17,7 @@ package struct EngineRead: Codable {
   package var reopens = false
   /// Some engine of the run has a memory limit. The others are then measured in the same way.
   package var isLimited = false
-  /// The run has the same read with another `thin`.
+  /// The run has the same read with another `thin`. Reports then rank the configurations for each.
   package var namesThin = false
 
   package init(

@@ -6,7 +6,8 @@ package struct Load: Hashable, Comparable {
   private static let fields = [
     "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
     "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
-    "event_list", "commit_rate", "restart", "beside_list", "within", "value_sizes", "inputs", "host", "background",
+    "event_list", "thin", "commit_rate", "restart", "beside_list", "within", "value_sizes", "inputs", "host",
+    "background",
     "operation",
   ]
 
@@ -104,7 +105,7 @@ package struct Load: Hashable, Comparable {
     case "threads": counted(value, self["test"].contains("+processes") ? "reader" : "thread")
     case "watchers": counted(value, "watcher")
     case "connections": counted(value, "connection") + (["", "1"].contains(self["depth"]) ? "" : " × \(self["depth"])")
-    case "window": "window " + value
+    case "window", "thin": field + " " + value
     case "n": counted(value, "record")
     case "key_bytes": grouped(value) + "-byte keys"
     case "value_bytes": grouped(value) + "-byte values"
@@ -136,7 +137,7 @@ package struct Load: Hashable, Comparable {
       part("connections", always: target == nil && !isSearch && self["watchers"].isEmpty || isNamed("depth")),
       part("window"), self["data"] == "file" ? "" : part("shape"), part("n"), size("key_bytes"), size("value_bytes"),
       part("value_sizes"), phrase("inputs"), part("limit"), part("distribution"), part("client_threads"), part("cache"),
-      part("data"), part("event_list"), phrase("commit_rate"), part("memory_limit"), part("restart"),
+      part("data"), part("event_list"), phrase("thin"), phrase("commit_rate"), part("memory_limit"), part("restart"),
       phrase("beside_list"), isSearchStep ? "search step" : latencyLimit?.title ?? "", part("host"),
     ]
     return parts.filter { !$0.isEmpty }.joined(separator: ", ").sanitized

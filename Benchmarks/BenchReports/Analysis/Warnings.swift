@@ -76,7 +76,7 @@ extension Analysis {
       warmed.isEmpty
         ? nil
         : "Most gets of \(Set(warmed).sorted().joined(separator: ", ")) found a page that an earlier read had cached. "
-          + "Use a larger store, and enough 'thin' for only a few thousand gets.",
+          + "Use a store of several hundred MB, and enough 'thin' for only a few thousand gets.",
       modes.count == 1 && lmdb.count < lines.count
         ? "LMDB's speed from disk depends on read-ahead. Measure it both ways, as with --with 'other=lmdb"
           + (modes == [true] ? "'." : " MDB_NORDAHEAD'.") : nil,

@@ -71,7 +71,7 @@ struct EngineCommand: ParsableCommand {
   @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
   @Option(help: "Keep the loaded stores in this directory, and reuse those of earlier runs.")
   var stores: String?
-  @Option(help: "Divide the operation count of each read test by this number, for stores larger than memory.")
+  @Option(help: "Divide the operation count of each read test by this number, for reads from disk.")
   var thin = 1
 
   func validate() throws {

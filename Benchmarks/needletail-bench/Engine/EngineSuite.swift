@@ -172,6 +172,7 @@ final class EngineSuite {
     line.addRecords()
     line.add("threads", read?.threads ?? 1)
     if let read, read.inProcesses { line.add("processes", read.threads) }
+    if let read, read.namesThin { line.add("thin", read.thin) }
     if let rate = read?.commitRate { line.add("commit_rate", rate) }
     line.add("cache", read?.isCold == true ? "cold" : "warm")
     let variant = details + (read?.details ?? [])
