@@ -172,7 +172,10 @@ struct MissMeter {
     var reads = exchange(&state.pointee.unreported, with: .init())
     reads.missedPages = pages
     let region = offset.map { $0 / WarmingPlan.regionBytes }
-    let advice = cache.note(.init(region: region, requests: requests, latency_ns: latency_ns, reads: reads))
+    follow(cache.note(.init(region: region, requests: requests, latency_ns: latency_ns, reads: reads)))
+  }
+
+  func follow(_ advice: WarmingPlan.Advice) {
     (state.pointee.reportsEarly, state.pointee.branches) = (advice.reportsEarly, advice.branches)
     if !advice.pieces.isEmpty { disregardReads() }
   }

@@ -186,21 +186,17 @@ import Testing
     }
   }
 
-  /// The file has about 50 branches above its leaves, and the first 32 misses are in other leaves of the first few.
-  @Test func aBranchThatMissesIsFollowedByItsSiblings() throws {
+  @Test func aBranchsSiblingsAreRequestedInGroups() throws {
     let file = try ColdFile(count: 150_000, size: 200)
-    try file.with(fits: true) { database in
+    try file.with { database in
       try database.withTree { tree in
-        let root = BranchPage(tree.source.address(tree.root.page))
-        for i in stride(from: 0, to: 30_000, by: 100) where tree.source.meter?.branches == 0 {
-          _ = try tree.value(file.key(i * 7 % 30_000))
+        let root = BranchPage(try tree.source.root(tree.root))
+        try #require(tree.root.level == 2 && root.count > 16)
+        tree.source.meter?.follow(.init(branches: 8))
+        #expect(7 * 4_096..<16 * 4_096 ~= bytesRead { tree.source.requestSiblings(of: 11, in: root) })
+        let reads = (8...16).map { i in bytesRead { blackHole(tree.source.address(root.child(i)).load(as: UInt8.self)) }
         }
-        let group = try #require(tree.source.meter?.branches)
-        try #require(tree.root.level == 2 && 2...16 ~= group)
-        let (last, sibling) = (root.count, root.child(root.count / group * group))
-        let bytes = try bytesRead { _ = try tree.source.child(root, last, level: 1) }
-        #expect(bytes >= (last % group + 1) * 4_096)
-        #expect(bytesRead { blackHole(tree.source.address(sibling).load(as: UInt8.self)) } == 0)
+        #expect(reads.indices.filter { reads[$0] > 0 } == [3, 8])
       }
     }
   }

@@ -41,7 +41,7 @@ struct WarmingPlanTests {
 
   @Test(
     arguments: [
-      (WarmingModel.Disk.cloud, true, 1, 14), (.cloud, true, 16, 18), (.cloud, false, 1, 22), (.local, true, 1, 24),
+      (WarmingModel.Disk.cloud, true, 1, 15), (.cloud, true, 16, 18), (.cloud, false, 1, 22), (.local, true, 1, 24),
     ], seeds(2))
   func readersNeverFallFarBehindAndEndWithAWarmFile(
     setting: (disk: WarmingModel.Disk, allowsPieces: Bool, batch: Int, tenths: Int), seed: UInt64
@@ -85,6 +85,17 @@ struct WarmingPlanTests {
     model.read([0])
     model.idle(WarmingPlan.quiet_ns)
     #expect(model.warmed == [0] && model.plan.isWarm)
+  }
+
+  @Test(arguments: [(1_000_000, 16), (80_000, 2)]) func branchesAreRequestedFromThe32ndMissOn(
+    latency_ns: Int, group: Int
+  ) {
+    var plan = WarmingPlan()
+    let miss = WarmingPlan.Miss(latency_ns: latency_ns, reads: .init(waited_ns: latency_ns, missedPages: 1))
+    let groups = (0..<WarmingPlan.missesMin).map {
+      plan.note(miss, regions: 600, now_ns: UInt64($0 * latency_ns)).branches
+    }
+    #expect(groups.dropLast().allSatisfy { $0 == 0 } && groups.last == group)
   }
 
   @Test func tenGetsOfHugeValuesWarmNothing() {
