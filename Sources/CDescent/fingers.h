@@ -116,7 +116,7 @@ NT_INLINE Span move_finger(Pages *pages, Span key, Way way) {
     if (search_heads(&lookup, way)) step_to_record(pages, &lookup, way);
     if (lookup.result.count == NT_UNUSUAL) return lookup.result;
     if (lookup.result.count == NT_MISSING) {
-      if (lookup.index == 0 || lookup.index >= lookup.count) return way.place_finger(pages, key);
+      if (!is_between_entries(&lookup)) return way.place_finger(pages, key);
       finger->entry = (int32_t)lookup.index - rests_before(finger, lookup.result);
       earn(finger);
       prefetch_share(pages, finger, &lookup, lookup.index);
@@ -158,13 +158,13 @@ NT_INLINE bool can_seek_nearby(Pages *pages) {
   return pages->finger && is_in_use(pages->finger) && pages->level > 0 && pages->level <= NT_FORKS;
 }
 
-NT_INLINE bool seek_nearby(Pages *pages, Span key, struct nt_path_step *path, Way way) {
+NT_INLINE long seek_nearby(Pages *pages, Span key, struct nt_path_step *path, Way way) {
   const Finger *finger = pages->finger;
   const Span result = way.get_nearby(pages, key);
-  if (result.count == NT_UNUSUAL || finger->root != pages->root) return false;
+  if (result.count == NT_UNUSUAL || finger->root != pages->root) return 0;
 #pragma nounroll
   for (const struct nt_fork *fork = finger->forks + pages->level; fork-- != finger->forks;)
     *path++ = (struct nt_path_step){page_at(pages, fork->page), fork->child};
   *path = (struct nt_path_step){page_at(pages, finger->leaf), finger->entry + rests_before(finger, result)};
-  return true;
+  return NT_SEEK_DONE;
 }

@@ -18,23 +18,33 @@ NT_INLINE void prefetch_record(Pages *pages, const Lookup *lookup, long offset, 
   prefetch(record + 3 * LINE), prefetch(record + 4 * LINE);
 }
 
+/// Prefetches the heads and slots of a leaf with n entries.
+NT_INLINE void prefetch_arrays(const void *page, long n, Way way) {
+  prefetch(page + LINE), prefetch(page + 2 * LINE);
+  // In a batch, and for very many heads, the waits of a binary search cost less than all lines.
+  if (way.is_batch && n > BLOCK) prefetch(page + 3 * LINE), prefetch(leaf_slots(page, n) + n / 2);
+  if (way.is_batch || n > 300) return;
+  for (const void *line = page + 3 * LINE; line < leaf_prefix(page, n); line += 4 * LINE)
+    for (long i = 0; i < 4; i++) prefetch(line + i * LINE);
+}
+
 /// Prefetches what the lookup will read in a leaf of n entries. With a correct hint that is everything, so the leaf
 /// costs one wait for memory.
 NT_INLINE void prefetch_leaf(Pages *pages, Lookup *lookup, long n, Way way) {
   const void *page = lookup->page;
+  // A seek's caller copies the prefix, and often reads the neighbouring entries.
+  if (way.is_seek) prefetch_arrays(page, n, way), prefetch(leaf_prefix(page, n));
+  // Entries of less than a line are as likely to be cached as their hints. Unless a tie needs it, the wait would not pay.
+  if (way.is_seek && lookup->shares_hints && lookup->used == TAG_BITS + PART_BITS && n * LINE > pages->size)
+    lookup->bucket = NULL, lookup->follows_hint = false;
   const uint32_t hint = lookup->hint = hint_of(lookup, way);
   if (hint) {
     const long i = lookup->index = (long)hint >> lookup->used << lost_bits(n, lookup->used);
     prefetch(leaf_heads(page) + i), prefetch(leaf_slots(page, n) + i);
     if (lookup->is_guess) prefetch(leaf_prefix(page, n)), prefetch(leaf_prefix(page, n) + min(lookup->length, LINE));
     prefetch_record(pages, lookup, hinted_part(hint) << pages->shift >> PART_BITS, n, way);
-  } else {
-    prefetch(page + LINE), prefetch(page + 2 * LINE);
-    // In a batch, and for very many heads, the waits of a binary search cost less than all lines.
-    if (way.is_batch && n > BLOCK) prefetch(page + 3 * LINE), prefetch(leaf_slots(page, n) + n / 2);
-    if (way.is_batch || n > 300) return;
-    for (const void *line = page + 3 * LINE; line < leaf_prefix(page, n); line += 4 * LINE)
-      for (long i = 0; i < 4; i++) prefetch(line + i * LINE);
+  } else if (!way.is_seek) {
+    prefetch_arrays(page, n, way);
   }
 }
 
@@ -68,6 +78,23 @@ NT_INLINE bool is_hinted_entry(Pages *pages, const Lookup *lookup, long i) {
          has_rest(pages, lookup, record);
 }
 
+/// The sign of the key minus entry i, or 0 for a record outside the page.
+NT_INLINE long order_at(Pages *pages, const Lookup *lookup, long i) {
+  if (lookup->heads[i] != lookup->head) return lookup->head < lookup->heads[i] ? -1 : 1;
+  const void *page = lookup->page;
+  const long record = leaf_slots(page, lookup->count)[i], prefix = prefix_of(page);
+  if (!is_inside(pages, page, record)) return 0;
+  return compare_tails(lookup->key + prefix + 8, lookup->length - prefix, page + record + 4, u16(page + record));
+}
+
+/// Whether the key lies between entry i and its predecessor.
+NT_INLINE bool is_before_entry(Pages *pages, const Lookup *lookup, long i) {
+  return likely(i > 0) && likely(order_at(pages, lookup, i) < 0) && likely(order_at(pages, lookup, i - 1) > 0);
+}
+
+/// Whether an absent key's place has entries on both sides. Otherwise only the branches show that it is in this leaf.
+NT_INLINE bool is_between_entries(const Lookup *lookup) { return lookup->index > 0 && lookup->index < lookup->count; }
+
 /// The hint for entry i, given the choices in the branches.
 NT_INLINE uint32_t hint_for(Pages *pages, const Lookup *lookup, long i) {
   const long n = lookup->count, record = leaf_slots(lookup->page, n)[i];
@@ -99,10 +126,11 @@ NT_INLINE bool step_to_entry(Pages *pages, Lookup *lookup, Way way) {
   // After a guess, no fence keys imply the prefix.
   if (lookup->is_guess && unlikely(!has_prefix(lookup->key, lookup->length, leaf_prefix(page, n), prefix_of(page))) &&
       !pages->omits_prefix)
-    return end(lookup, NT_MISSING);
+    return end(lookup, way.is_seek ? NT_UNUSUAL : NT_MISSING);
   if (lookup->hint && likely(lookup->index < n)) {
     if (likely(is_hinted_entry(pages, lookup, lookup->index)))
       return take_value(pages, lookup, leaf_slots(page, n)[lookup->index]);
+    if (way.is_seek && is_before_entry(pages, lookup, lookup->index)) return end(lookup, NT_MISSING);
     // Insertions move an entry but not its record, and the hint may lack the index's low bits.
     for (long i = lookup->index + 1; i < min(n, lookup->index + BLOCK); i++)
       if (unlikely(is_hinted_entry(pages, lookup, i))) return learn(pages, lookup, i, way);

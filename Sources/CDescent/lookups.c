@@ -31,12 +31,15 @@
     const size_t done = get_some_nearby(pages, spans, count, way);                                                     \
     if (done < count) get_many(pages, spans + done, count - done, way);                                                \
   }                                                                                                                    \
-  attributes static bool seek_##way(Pages *pages, Span key, struct nt_path_step *path) {                               \
-    return can_seek_nearby(pages) ? seek_nearby(pages, key, path, way) : seek(pages, key, path, way);                  \
+  attributes static long seek_plainly_##way(Pages *pages, Span key, struct nt_path_step *path) {                       \
+    return can_seek_nearby(pages) ? seek_nearby(pages, key, path, way) : seek_plainly(pages, key, path, way);          \
+  }                                                                                                                    \
+  attributes static long seek_##way(Pages *pages, Span key, struct nt_path_step *path, long options) {                 \
+    return pages->bucket_count ? seek(pages, key, path, options, way) : seek_plainly_##way(pages, key, path);          \
   }                                                                                                                    \
   static const Way way = {                                                                                             \
-      nt_count_below_##way, find_tag_##way,    hash_blocks_##way,  compare_separators_##way, get_again_##way,          \
-      get_nearby_##way,     move_finger_##way, place_finger_##way, trace_forks_##way};                                 \
+      nt_count_below_##way, find_tag_##way,   hash_blocks_##way, compare_separators_##way, get_again_##way,            \
+      seek_plainly_##way,   get_nearby_##way, move_finger_##way, place_finger_##way,       trace_forks_##way};         \
   HIDDEN const struct nt_descent nt_##way##_descent = {get_##way, get_many_##way, seek_##way};
 
 // Without `noinline`, Swift's clang takes some of these functions for cold, and optimizes them for size.

@@ -26,6 +26,8 @@ typedef struct {
   uint32_t id, hint;
   /// Whether the bucket is read, and whether a hint has chosen a child.
   bool follows_hint, is_guess;
+  /// Whether a seek's table has a hint for each entry of the tree.
+  bool shares_hints;
   Span result;
 } Lookup;
 
@@ -37,11 +39,12 @@ typedef struct {
   /// These are not inlined, which leaves the registers to a lookup that needs none of them.
   long (*compare_separators)(Pages *, const void *page, const void *key, long length, long first);
   Span (*get_again)(Pages *, Span key);
+  long (*seek_plainly)(Pages *, Span key, struct nt_path_step *path);
   Span (*get_nearby)(Pages *, Span key);
   Span (*move_finger)(Pages *, Span key);
   Span (*place_finger)(Pages *, Span key);
   void (*trace_forks)(Pages *, const void *key, long length);
-  bool is_batch;
+  bool is_batch, is_seek;
   /// Whether the descent tells the finger where it has ended.
   bool is_watched;
 } Way;
@@ -110,17 +113,20 @@ NT_INLINE uint32_t *bucket_of(Pages *pages, uint64_t hash) {
 }
 
 /// Finds and prefetches the key's bucket.
-NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows, Way way) {
-  if (unlikely(!pages->bucket_count)) return;
-  const uint64_t hash = hash_key(lookup->key, lookup->length, pages->seed, way.hash_blocks);
+NT_INLINE void request_bucket(Pages *pages, Lookup *lookup, uint64_t hash, bool follows) {
   prefetch(lookup->bucket = bucket_of(pages, hash));
   lookup->trail |= tag_of(hash);
   lookup->follows_hint = follows;
+}
+
+NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows, Way way) {
+  if (unlikely(!pages->bucket_count)) return;
+  request_bucket(pages, lookup, hash_key(lookup->key, lookup->length, pages->seed, way.hash_blocks), follows);
 }
 
 /// `word` must outlive the lookup.
 NT_INLINE void prepare(Lookup *lookup, Span key, uint64_t *word) {
   lookup->key = padded(key.start, key.count, word), lookup->length = key.count;
   lookup->bucket = NULL, lookup->trail = 0, lookup->used = TAG_BITS + PART_BITS;
-  lookup->follows_hint = lookup->is_guess = false;
+  lookup->follows_hint = lookup->is_guess = lookup->shares_hints = false;
 }

@@ -115,8 +115,9 @@ struct FastPathTests {
             guard probe.starts(with: UnsafeRawBufferPointer(start: view.prefix, count: view.prefixLength)) else {
               continue
             }
-            if try !descent.seek(&pages, span, &path) || rank(path[...Int(pages.level)]) != view.rank(key) {
-              wrong += 1
+            for options in [0, NT_HINTS_FOR_ABSENT, NT_HINTS_FOR_ABSENT | NT_HINTS_FOR_SAMPLE] {
+              let isDone = descent.seek(&pages, span, &path, options) & NT_SEEK_DONE != 0
+              if try !isDone || rank(path[...Int(pages.level)]) != view.rank(key) { wrong += 1 }
             }
           }
         }
@@ -176,7 +177,7 @@ struct FastPathTests {
     defer { hints.free() }
     let meter = MissMeter(nil)
     defer { meter.free() }
-    let fingers = Fingers(meter)
+    let fingers = Fingers(meter, seekHints: hints)
     defer { fingers.free() }
     var random = SeededGenerator(seed)
     var answers = 0
@@ -195,6 +196,7 @@ struct FastPathTests {
       answers += keys.count { (try? view.value($0)?.count ?? 0) != nil }
       _ = try? view.values(keys)
       var cursor = view.cursor()
+      for key in keys { _ = try? (key + [0]).withUnsafeBytes { try cursor.seek($0) } }
       _ = try? cursor.first()
       while cursor.isValid {
         if let entry = try? cursor.entry { blackHole(entry.value.last ?? 0) }

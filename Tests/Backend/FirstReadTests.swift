@@ -23,7 +23,7 @@ struct FirstReadTests {
       let fallbacks = keys.count { key in
         key.withUnsafeBytes { key in
           var span = nt_span(start: key.baseAddress, count: key.count)
-          if call == 0 { return !descent.seek(&pages, span, &path) }
+          if call == 0 { return descent.seek(&pages, span, &path, 0) & NT_SEEK_DONE == 0 }
           if call == 1 { span = descent.get(&pages, span) } else { descent.get_many(&pages, &span, 1) }
           return span.count == NT_UNUSUAL
         }

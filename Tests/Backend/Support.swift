@@ -80,12 +80,19 @@ extension TreeView {
     return .init(start: pages.buckets?.assumingMemoryBound(to: UInt32.self), count: Int(pages.bucket_count) * 8)
   }
 
+  /// The same for its hints in the table for seeks. Empty for a view without a finger.
+  var seekHintWords: UnsafeMutableBufferPointer<UInt32> {
+    let buckets = finger?.pointee.seeks.table?.buckets(of: id, entries: hintedEntries, gets: 1 << 20)
+    return .init(start: buckets?.start?.assumingMemoryBound(to: UInt32.self), count: Int(buckets?.count ?? 0) * 8)
+  }
+
   /// Flips one bit or many in each hint, but keeps its tag, so that its key follows it. Empty words become random.
   func scrambleHints(_ random: inout SeededGenerator) {
-    let words = hintWords
-    for i in words.indices {
-      let (noise, bit) = (UInt32(truncatingIfNeeded: random.next()), UInt32(256) << random.below(24))
-      words[i] ^= words[i] == 0 ? noise : noise & 1 == 0 ? noise & ~255 : bit
+    for words in [hintWords, seekHintWords] {
+      for i in words.indices {
+        let (noise, bit) = (UInt32(truncatingIfNeeded: random.next()), UInt32(256) << random.below(24))
+        words[i] ^= words[i] == 0 ? noise : noise & 1 == 0 ? noise & ~255 : bit
+      }
     }
   }
 }

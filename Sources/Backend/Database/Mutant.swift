@@ -68,6 +68,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case scrubsBesideCheckpoints
   case seeksWithoutPrefix
   case guessesWithoutPrefix
+  case guessedEndOfLeafTrusted
   case fingersOutliveSnapshots
   case readsVouchForEntries
   case oldFormatLeft
@@ -77,6 +78,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case oldPlacesForgottenEarly
   case scansFirstReaders
   case placesKeptByAbandoned
+  case abandonedRenameKept
   case lastPagesGiven
   case abandonedSpillsKept
   case spillsNotAwaited

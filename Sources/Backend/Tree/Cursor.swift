@@ -2,7 +2,6 @@
 // amortised and touches one page.
 
 import CDescent
-import CNeedletail
 import Glibc
 
 /// Valid while its reader is pinned, or in a batch until the next edit. It starts unpositioned.
@@ -100,16 +99,12 @@ import Glibc
 
   /// Fills `path`, including the leaf. Returns false if the checked path must do it.
   @inline(__always) private mutating func fastSeek(_ key: UnsafeRawBufferPointer) -> Bool {
-    var pages = tree.pages(gets: 0)
-    let meter = tree.source.meter
-    let start = meter?.shouldTime(reads: 1) == true ? nt_rough_nanoseconds() : nil
-    if start != nil, tree.source.isCold { pages.guesses = false }
-    let isFilled = withUnsafeMutablePointer(to: &path) { path in
+    withUnsafeMutablePointer(to: &path) { path in
       let steps = UnsafeMutableRawPointer(path).assumingMemoryBound(to: Step.self)
-      return nt_best_descent().pointee.seek(&pages, nt_span(start: key.baseAddress, count: key.count), steps)
+      return withUnsafeMutablePointer(to: &tree) {
+        TreeView.seek(nt_span(start: key.baseAddress, count: key.count), steps, in: $0)
+      }
     }
-    if let start { meter?.endTiming(start, reads: 1, at: nil) }
-    return isFilled
   }
 
   /// The checked path of `seek`, for a key of 1 to `keyMax` bytes.
@@ -245,6 +240,17 @@ import Glibc
     let branch = BranchPage(page)
     guard branch.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.boundsError(page) }
     return branch
+  }
+
+  /// The leaf at that distance from this one, or nil if their branch has none.
+  @inline(__always) func sibling(at distance: Int) throws(DatabaseError) -> LeafPage? {
+    guard depth > 0 else { return nil }
+    let (parent, child) = (BranchPage(path[depth &- 1].page), path[depth &- 1].index &+ distance)
+    guard 0...parent.count ~= child else { return nil }
+    tree.source.prefetchHeader(parent.child(child))
+    let leaf = LeafPage(try tree.source.child(parent, child, level: 0))
+    guard leaf.isWellFormed(pageSize: tree.source.pageSize) else { throw tree.source.boundsError(leaf.page) }
+    return leaf
   }
 
   /// From the root down to its first or last leaf.

@@ -9,12 +9,14 @@ struct Finger {
   var pages: nt_pages
   /// The root for which `pages` is valid, or -1.
   var preparedRoot = -1
+  var seeks: SeekHints
 }
 
 extension UnsafeMutablePointer<Finger> {
   // A stored property always has a pointer.
   @inline(__always) var position: UnsafeMutablePointer<nt_finger> { pointer(to: \.position).unsafelyUnwrapped }
   @inline(__always) var pages: UnsafeMutablePointer<nt_pages> { pointer(to: \.pages).unsafelyUnwrapped }
+  @inline(__always) var seeks: UnsafeMutablePointer<SeekHints> { pointer(to: \.seeks).unsafelyUnwrapped }
 }
 
 /// A trivial handle. One thread at a time uses it, and its owner calls `free`.
@@ -28,16 +30,17 @@ struct Fingers {
   private let state: UnsafeMutablePointer<State>
 
   /// `meter` is the reader's.
-  init(_ meter: MissMeter) {
+  init(_ meter: MissMeter, seekHints: RecordHints?) {
     var finger = nt_finger()
     finger.verify = { verifyForDescent($0, BranchPage($1), child: $2) }
     finger.context = UnsafeMutableRawPointer(meter.state)
     state = .allocateCacheLines()
     let none = nt_pages(
       base: state, shift: 0, size: 0, verified: nil, prefix: state, prefix_length: 0, root: 0, level: 0, limit: 0,
-      seed: 0,
-      guesses: false, omits_prefix: false, buckets: nil, bucket_count: 0, key_count: 0, finger: nil)
-    state.initialize(to: State(all: InlineArray(repeating: Finger(position: finger, pages: none))))
+      seed: 0, guesses: false, omits_prefix: false, trusts_ends: false, buckets: nil, bucket_count: 0, key_count: 0,
+      finger: nil)
+    let seeks = SeekHints(table: seekHints, pages: none)
+    state.initialize(to: State(all: InlineArray(repeating: Finger(position: finger, pages: none, seeks: seeks))))
   }
 
   func free() { state.deallocate() }
@@ -47,7 +50,7 @@ struct Fingers {
     guard _slowPath(state.pointee.transaction != transaction) else { return }
     state.pointee.transaction = transaction
     for i in state.pointee.all.indices {
-      state.pointee.all[i].preparedRoot = -1
+      (state.pointee.all[i].preparedRoot, state.pointee.all[i].seeks.preparedRoot) = (-1, -1)
       if !mutant(.fingersOutliveSnapshots) { state.pointee.all[i].position.root = 0 }
     }
   }

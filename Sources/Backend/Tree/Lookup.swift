@@ -14,17 +14,20 @@ extension TreeView {
     pages(gets > 0 ? hints?.buckets(of: id, entries: hintedEntries, gets: gets) : nil)
   }
 
-  @inline(__always) private func pages(_ buckets: RecordHints.Buckets?) -> nt_pages {
+  @inline(__always) private func pages(_ buckets: RecordHints.Buckets?) -> nt_pages { pages(buckets, of: hints) }
+
+  @inline(__always) func pages(_ buckets: RecordHints.Buckets?, of hints: RecordHints?) -> nt_pages {
     nt_pages(
       base: source.base, shift: source.shift, size: source.pageSize, verified: source.verified?.bits, prefix: prefix,
       prefix_length: prefixLength, root: root.page, level: UInt32(truncatingIfNeeded: root.level), limit: source.limit,
-      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix), buckets: buckets?.start,
+      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix),
+      trusts_ends: mutant(.guessedEndOfLeafTrusted), buckets: buckets?.start,
       bucket_count: buckets?.count ?? 0, key_count: buckets == nil ? 0 : root.live &+ (hints?.foreignKeys(of: id) ?? 0),
       finger: finger?.position)
   }
 
   /// In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
-  @inline(__always) private var hintedEntries: UInt64 {
+  @inline(__always) var hintedEntries: UInt64 {
     _fastPath(guessesChildren) ? root.live : min(root.live / 4, 1 << 20)
   }
 

@@ -7,7 +7,7 @@ import CDescent
 import Glibc
 import Synchronization
 
-/// Trivial handle to a database's table. Each tree that is read often gets a region of buckets in it.
+/// Trivial handle to a database's table for gets or for seeks. Each tree that is read often gets a region of buckets in it.
 struct RecordHints: @unchecked Sendable {
   private struct Region: ~Copyable {
     /// The first bucket in the high half, and the number of buckets in the low half.
@@ -61,7 +61,8 @@ struct RecordHints: @unchecked Sendable {
   /// the file and 8 in its region. The rest is for the regions that the trees have outgrown.
   func cover(fileSize: UInt64) {
     let (wanted, huge) = (2 * Int(min(fileSize, UInt64(Self.byteCount))), FileMapping.alignment)
-    let bytes = wanted <= Self.smallPageBytes ? Self.smallPageBytes : min(Self.byteCount, (wanted / huge + 2) * huge)
+    let small = wanted <= Self.smallPageBytes / 2 ? Self.smallPageBytes / 2 : Self.smallPageBytes
+    let bytes = wanted <= small ? small : min(Self.byteCount, (wanted / huge + 2) * huge)
     let buckets = UInt64(bytes / NT_BUCKET_BYTES)
     // Hints are optional, so they never take the process's last memory.
     guard buckets > end.pointee.extent.load(ordering: .relaxed),

@@ -24,8 +24,8 @@ struct nt_pages {
   uint8_t seed;
   /// Whether a hint may choose among tied children.
   bool guesses;
-  /// Set only by a mutant.
-  bool omits_prefix;
+  /// Set only by mutants.
+  bool omits_prefix, trusts_ends;
   /// The tree's hints: `bucket_count` buckets of NT_BUCKET_BYTES, or none.
   void *_Nullable buckets;
   uint64_t bucket_count;
@@ -105,14 +105,25 @@ struct nt_path_step {
   long index;
 };
 
+/// A seek's options, which Sources/Backend/Tree/SeekHints.swift chooses. An absent key gets a hint only with the first.
+/// With the second, only a sample of the keys uses hints. Their hashes select it.
+enum { NT_HINTS_FOR_ABSENT = 1, NT_HINTS_FOR_SAMPLE = 2 };
+
+/// One key in this many belongs to the sample.
+enum { NT_SAMPLE_PERIOD = 16 };
+
+/// The bits of a seek's outcome.
+enum { NT_SEEK_DONE = 1, NT_SEEK_ABSENT = 2, NT_SEEK_IN_SAMPLE = 4, NT_SEEK_HAD_HINT = 8 };
+
 /// The descent, compiled for one instruction set.
 struct nt_descent {
   struct nt_span (*_Nonnull get)(const struct nt_pages *_Nonnull pages, struct nt_span key);
   /// Replaces each key with its result. Codes stay.
   void (*_Nonnull get_many)(const struct nt_pages *_Nonnull pages, struct nt_span *_Nonnull spans, size_t count);
-  /// Fills `path` from the root to the leaf, whose index is that of the first entry not less than the key. Returns
-  /// false in place of NT_UNUSUAL, and for a key without the tree's prefix. It uses no hints.
-  bool (*_Nonnull seek)(const struct nt_pages *_Nonnull pages, struct nt_span key, struct nt_path_step *_Nonnull path);
+  /// Fills `path` from the root to the leaf, whose index is that of the first entry not less than the key. Returns the
+  /// outcome, which lacks NT_SEEK_DONE in place of NT_UNUSUAL, and for a key without the tree's prefix.
+  long (*_Nonnull seek)(
+      const struct nt_pages *_Nonnull pages, struct nt_span key, struct nt_path_step *_Nonnull path, long options);
 };
 
 extern const struct nt_descent nt_scalar_descent, nt_vector_descent;

@@ -202,7 +202,7 @@ package struct ReaderHandle {
     tables: ReadTables, checks: LeafChecks, cache: PageCache?
   ) {
     (verified, hints, meter) = (tables.verified?.with(checks), tables.hints, MissMeter(cache))
-    fingers = Fingers(meter)
+    fingers = Fingers(meter, seekHints: tables.seekHints)
     self.slot = slot
     published = table.published
     shift = geometry.shift
