@@ -21,7 +21,7 @@ import NeedletailBackend
   _ value: UnsafeMutablePointer<nt_bytes>?
 ) -> Int32 {
   guard let entry = CursorPointer(cursor)?.fastStep(Int(op)) else {
-    return cursorGet(cursor, op, key, value)
+    return op == NT_SEEK ? cursorSeek(cursor, key, value) : cursorMove(cursor, op, key, value)
   }
   key?.pointee = nt_bytes(data: entry.key, size: entry.keyLength)
   value?.pointee = nt_bytes(data: entry.value, size: entry.valueLength)
@@ -29,7 +29,17 @@ import NeedletailBackend
 }
 
 /// Out of line, so that a step inside a leaf saves no registers for errors.
-@inline(never) private func cursorGet(
+@inline(never) private func cursorMove(
+  _ cursor: OpaquePointer?, _ op: Int32, _ key: UnsafeMutablePointer<nt_bytes>?,
+  _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 { cursorGet(cursor, op, key, value) }
+
+/// The constant removes the tests for the other operations.
+@inline(never) private func cursorSeek(
+  _ cursor: OpaquePointer?, _ key: UnsafeMutablePointer<nt_bytes>?, _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 { cursorGet(cursor, Int32(NT_SEEK), key, value) }
+
+@inline(__always) private func cursorGet(
   _ cursor: OpaquePointer?, _ op: Int32, _ key: UnsafeMutablePointer<nt_bytes>?,
   _ value: UnsafeMutablePointer<nt_bytes>?
 ) -> Int32 {
@@ -50,6 +60,33 @@ import NeedletailBackend
     return Int32(NT_OK)
   } catch {
     return error.report()
+  }
+}
+
+@c @implementation public func nt_cursor_skip(
+  _ cursor: OpaquePointer?, _ op: Int32, _ prefixSize: Int, _ key: UnsafeMutablePointer<nt_bytes>?,
+  _ value: UnsafeMutablePointer<nt_bytes>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor = CursorPointer(cursor) else { throw .null }
+    let transaction = try cursor.checkedTransaction()
+    guard op == NT_NEXT || op == NT_PREV else { throw .invalid("nt_cursor_skip takes NT_NEXT or NT_PREV") }
+    guard try cursor.enterGroup(length: prefixSize, in: transaction),
+      try cursor.perform(Int(op), target: .init(start: nil, count: 0), group: prefixSize, in: transaction, value: value)
+    else { return NT_NOT_FOUND }
+    key?.pointee = nt_bytes(cursor.pointee.key)
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_cursor_count(
+  _ cursor: OpaquePointer?, _ prefixSize: Int, _ count: UnsafeMutablePointer<UInt64>?
+) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor = CursorPointer(cursor), let count else { throw .null }
+    guard try cursor.enterGroup(length: prefixSize, in: cursor.checkedTransaction()) else { return NT_NOT_FOUND }
+    count.pointee = try engine { () throws(DatabaseError) in try cursor.pointee.entries.countGroup(length: prefixSize) }
+    return NT_OK
   }
 }
 

@@ -97,8 +97,10 @@ extension CursorPointer {
   }
 
   /// Performs an operation of `nt_cursor_get`. Returns whether the cursor is on an entry.
+  ///
+  /// With the length of a `group`, a step skips that group, and must follow `enterGroup`.
   @inline(__always) func perform(
-    _ operation: Int, target: UnsafeRawBufferPointer, in transaction: TransactionPointer,
+    _ operation: Int, target: UnsafeRawBufferPointer, group: Int? = nil, in transaction: TransactionPointer,
     value: UnsafeMutablePointer<nt_bytes>?
   ) throws(Failure) -> Bool {
     let isStale = pointee.edits != transaction.pointee.edits
@@ -112,7 +114,7 @@ extension CursorPointer {
           return false
         }
         value?.pointee = nt_bytes(try pointee.entries.value)
-      } else if try move(operation, target: target, isStale: isStale) {
+      } else if try move(operation, target: target, group: group, isStale: isStale) {
         try arrive(copiesKey: !transaction.isReading, value: value)
       }
       pointee.edits = transaction.pointee.edits
@@ -122,6 +124,17 @@ extension CursorPointer {
       pointee.position = operation == NT_PREV || operation == NT_LAST ? .beforeFirst : .afterLast
       throw Failure(error)
     }
+  }
+
+  /// Makes sure that the engine's cursor is on the entry, whose key has that many bytes. Returns false if there is none.
+  @inline(__always) func enterGroup(length: Int, in transaction: TransactionPointer) throws(Failure) -> Bool {
+    guard try pointee.canStep ? true : findEntry(in: transaction) else { return false }
+    guard 0...pointee.key.count ~= length else { throw .invalid("the prefix is longer than the cursor's key") }
+    return true
+  }
+
+  @inline(never) private func findEntry(in transaction: TransactionPointer) throws(Failure) -> Bool {
+    try perform(NT_CURRENT, target: UnsafeRawBufferPointer(start: nil, count: 0), in: transaction, value: nil)
   }
 
   /// Deletes the cursor's key. Returns false if it has none, or no entry has it.
@@ -151,13 +164,17 @@ extension CursorPointer {
 
   /// Moves the engine's cursor. If there is no entry, sets `position` to the end that it passed.
   @inline(__always)
-  private func move(_ operation: Int, target: UnsafeRawBufferPointer, isStale: Bool) throws(DatabaseError) -> Bool {
+  private func move(_ operation: Int, target: UnsafeRawBufferPointer, group: Int?, isStale: Bool) throws(DatabaseError)
+    -> Bool
+  {
     let isForward = operation != NT_PREV && operation != NT_LAST
     let isStep = operation == NT_NEXT || operation == NT_PREV
     let end: CursorHandle.Position = isForward ? .afterLast : .beforeFirst
     let found: Bool
     if operation == NT_SEEK {
       found = try pointee.entries.seek(target)
+    } else if let group {
+      found = try pointee.entries.skipGroup(length: group, isForward ? 1 : -1)
     } else if isStep, pointee.position == .atKey {
       let landing = isStale ? try seekOwnKey() : .onKey
       if isForward {

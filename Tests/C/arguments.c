@@ -54,6 +54,8 @@ static void null_pointers(void) {
   INVALID(nt_cursor_open(NULL, NULL, &cursor));
   INVALID(nt_cursor_open(txn, NULL, NULL));
   INVALID(nt_cursor_get(NULL, NT_FIRST, NULL, NULL));
+  INVALID(nt_cursor_count(NULL, 0, &count));
+  INVALID(nt_cursor_skip(NULL, NT_NEXT, 0, NULL, NULL));
   INVALID(nt_cursor_delete(NULL));
   CHECK(nt_txn_id(NULL) == 0);
   nt_cursor_close(NULL);
@@ -96,6 +98,13 @@ static void sizes_and_flags(void) {
   OK(nt_put(txn, NULL, bytes(longest, NT_KEY_MAX), key, 0));
   OK(nt_cursor_get(cursor, NT_LAST, &key, NULL));
   CHECK(same(key, bytes(longest, NT_KEY_MAX)));
+  uint64_t count;
+  INVALID(nt_cursor_count(cursor, 1, NULL));
+  INVALID(nt_cursor_count(cursor, NT_KEY_MAX + 1, &count));
+  INVALID(nt_cursor_skip(cursor, NT_NEXT, SIZE_MAX, NULL, NULL));
+  INVALID(nt_cursor_skip(cursor, NT_SEEK, 1, &key, NULL));
+  OK(nt_cursor_count(cursor, NT_KEY_MAX, &count));
+  CHECK(count == 1);
   free(longest);
   nt_cursor_close(cursor);
   OK(nt_commit(txn));

@@ -63,6 +63,36 @@ static void move_cursor(view *view, int tree, int op) {
   if (exists) CHECK((!wants_key || same(key, key_of(at))) && (!wants_value || agrees(value, values[at])));
 }
 
+/* Counts the keys that begin as the cursor's does, and moves past them. */
+static void skip_group(view *view, int tree, int step) {
+  const uint32_t *values = view->model.values[tree];
+  nt_cursor *cursor = view->cursors[tree];
+  int at = view->positions[tree], op = step > 0 ? NT_NEXT : NT_PREV;
+  uint64_t count;
+  nt_bytes key, value;
+  if (at < 0 || at >= KEYS || !values[at]) {
+    GIVES(NT_NOT_FOUND, nt_cursor_count(cursor, 0, &count));
+    GIVES(NT_NOT_FOUND, nt_cursor_skip(cursor, op, 0, &key, &value));
+    return;
+  }
+  nt_bytes own = key_of(at);
+  /* The number's digits end a few bytes before the key does. */
+  size_t size = below(4) ? own.size - below(own.size < 33 ? own.size + 1 : 33) : below(own.size + 1);
+  OK(nt_cursor_count(cursor, size, &count));
+  int beyond[2];
+  for (int side = 0; side < 2; side++) {
+    int other = at, direction = side ? 1 : -1;
+    while ((other = nearest(values, other + direction, direction)) >= 0 && other < KEYS && key_of(other).size >= size &&
+           !memcmp(key_of(other).data, own.data, size))
+      count--;
+    beyond[side] = other;
+  }
+  CHECK(count == 1);
+  at = view->positions[tree] = beyond[step > 0];
+  GIVES(at >= 0 && at < KEYS ? NT_OK : NT_NOT_FOUND, nt_cursor_skip(cursor, op, size, &key, &value));
+  if (at >= 0 && at < KEYS) CHECK(same(key, key_of(at)) && agrees(value, values[at]));
+}
+
 static void read_something(view *view) {
   int tree = below(TREES), chosen[70], size = below(8) ? 1 : 1 + below(70);
   const uint32_t *values = view->model.values[tree];
@@ -80,6 +110,7 @@ static void read_something(view *view) {
   OK(nt_rank(view->txn, trees[tree], key_of(tested), &count));
   for (int key = 0; key < tested; key++) count -= values[key] != 0;
   CHECK(count == 0);
+  if (!below(4)) skip_group(view, tree, below(2) ? 1 : -1);
   int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6);
   /* A run of steps crosses leaves. */
   for (int moves = below(20) ? 1 : below(60); moves > 0; moves--) move_cursor(view, tree, op);

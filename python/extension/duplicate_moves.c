@@ -4,9 +4,6 @@
  * cursor->key is the key. They differ after a search has missed, and after the last value of the key was deleted. */
 #include "engine.h"
 
-/* Up to this many steps are cheaper than a search. After a key with more values, this many moves do not try steps. */
-enum { STEPS_MAX = 8, SEARCHES_AFTER_STEPS = 31 };
-
 static bool move(Cursor *cursor, int operation, nt_bytes target) {
   Entry entry = {.key = target};
   return cursor_move_handle(cursor, operation, PART_KEY, &entry);
@@ -64,22 +61,12 @@ static bool move_to_end_of_key(Cursor *cursor, bool is_last) {
 
 /* Returns false, without an exception, unless it has reached another key. A search must follow, and repeats any error. */
 static bool step_off_key(Cursor *cursor, int step) {
-  if (cursor->searches_due > 0) {
-    cursor->searches_due--;
-    return false;
-  }
-  if (cursor->deleted_key || cursor->txn->env->exceeds_memory || !is_on_key(cursor)) return false;
-  nt_bytes key = pair_key(&cursor->key);
-  for (int steps = 0; nt_cursor_get(cursor->handle, step, &cursor->last_key, NULL) == NT_OK;) {
-    if (!starts_with(cursor->last_key, key)) {
-      cursor->by_put = false;
-      return cursor->positioned = true;
-    }
-    if (++steps < STEPS_MAX) continue;
-    cursor->searches_due = SEARCHES_AFTER_STEPS;
-    break;
-  }
-  return cursor->positioned = cursor->on_entry = false;
+  if (cursor->deleted_key || !is_on_key(cursor)) return false;
+  PyThreadState *thread = transaction_suspend(cursor->txn, transaction_may_wait(cursor->txn));
+  int code = nt_cursor_skip(cursor->handle, step, cursor->key.key_size, &cursor->last_key, NULL);
+  transaction_resume(cursor->txn, thread);
+  cursor->by_put = cursor->by_put && code != NT_OK;
+  return cursor->positioned = cursor->on_entry = code == NT_OK;
 }
 
 static bool move_to_next_key(Cursor *cursor) {
@@ -132,11 +119,10 @@ PyObject *duplicates_key(Cursor *cursor) {
   return Py_XNewRef(cursor->key_object);
 }
 
-PyObject *duplicates_count(Cursor *cursor) {
-  nt_tree *tree;
+/* For a handle that is not on a value of the key. */
+static PyObject *count_by_ranks(Cursor *cursor, nt_tree *tree) {
   PAIR first = {0};
   PAIR past = {0};
-  if (!cursor_enter_tree(cursor, &tree) || !require_key(cursor)) return NULL;
   nt_bytes stored = has_lost_key(cursor) && cursor->on_entry ? cursor->last_key : pair_key(&cursor->key);
   if (!pair_take_key(&first, stored) || !pair_pass_key(&past, stored)) return NULL;
   uint64_t from, to;
@@ -145,6 +131,19 @@ PyObject *duplicates_count(Cursor *cursor) {
   if (code == NT_OK) code = nt_rank(cursor->txn->handle, tree, pair_bytes(&past), &to);
   transaction_resume(cursor->txn, thread);
   return succeeded(code) ? PyLong_FromUnsignedLongLong(to - from) : NULL;
+}
+
+PyObject *duplicates_count(Cursor *cursor) {
+  nt_tree *tree;
+  uint64_t count;
+  if (!cursor_enter_tree(cursor, &tree) || !require_key(cursor)) return NULL;
+  if (!is_on_key(cursor)) return count_by_ranks(cursor, tree);
+  PyThreadState *thread = transaction_suspend(cursor->txn, transaction_may_wait(cursor->txn));
+  int code = nt_cursor_count(cursor->handle, cursor->key.key_size, &count);
+  transaction_resume(cursor->txn, thread);
+  /* An edit has deleted the entry. */
+  if (code == NT_NOT_FOUND) return count_by_ranks(cursor, tree);
+  return succeeded(code) ? PyLong_FromUnsignedLongLong(count) : NULL;
 }
 
 bool duplicates_delete_current(Cursor *cursor, nt_tree *tree, bool all_values) {

@@ -183,7 +183,6 @@ typedef struct {
   /* For a database with duplicates: see duplicate_moves.c. */
   nt_tree *pairs;       /* its tree; NULL in a plain database */
   bool is_key_deleted;  /* with is_ahead: no value of the key was left */
-  uint8_t searches_due; /* before a move to another key tries steps again */
   PyObject *key_object; /* the decoded key, or NULL until it is needed */
   Pair key;             /* without a value; empty until the cursor's first search or entry */
 } Cursor;

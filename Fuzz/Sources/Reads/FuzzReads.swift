@@ -71,8 +71,13 @@ private struct Reads {
     case 0, 1, 2: for key in keys { attempt { try key.withUnsafeBytes { try get($0, slice) } } }
     case 3: attempt { try getMany(keys, slice) }
     case 4, 5:
-      for key in keys {
-        attempt { if try key.withUnsafeBytes({ try cursor.seek($0) }) { try scan(&cursor, call, steps: 2) } }
+      // The second pass follows the hints of the first.
+      for key in keys + keys {
+        attempt {
+          guard try key.withUnsafeBytes({ try seek($0, &cursor, slice) }) else { return }
+          if call % 8 == 5 { try skipGroup(&cursor, length: key.count / 2 + Int(call >> 4 & 3), call) }
+          if cursor.isValid { try scan(&cursor, call, steps: 2) }
+        }
       }
     case 6: attempt { if try call & 8 == 0 ? cursor.first() : cursor.last() { try scan(&cursor, call, steps: .max) } }
     default:
@@ -90,6 +95,23 @@ private struct Reads {
     let checked = try slice.view.getChecked(key)
     check(value: checked)
     precondition(!isIntact || checked?.baseAddress == value?.baseAddress, "a finger or a hint has decided a result")
+  }
+
+  private func seek(_ key: UnsafeRawBufferPointer, _ cursor: inout EntryCursor, _ slice: TreeSlice) throws -> Bool {
+    let isFound = try cursor.seek(key)
+    guard isIntact, slice.packedID == 0, 1...slice.view.source.keyMax ~= key.count else { return isFound }
+    var checked = slice.view.cursor()
+    let isSame = try checked.seekChecked(key) == isFound
+    let (ours, theirs) = (cursor.cursor.position, checked.position)
+    precondition(
+      isSame && (!isFound || ours.page == theirs.page && ours.index == theirs.index), "a hint has decided a seek")
+    return isFound
+  }
+
+  private func skipGroup(_ cursor: inout EntryCursor, length: Int, _ call: UInt8) throws {
+    let length = min(length, try cursor.key.count)
+    attempt { _ = try cursor.countGroup(length: length) }
+    _ = try cursor.skipGroup(length: length, call & 8 == 0 ? 1 : -1)
   }
 
   private func getMany(_ keys: [[UInt8]], _ slice: TreeSlice) throws {

@@ -95,3 +95,12 @@ package func compareKeys(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointe
 }
 
 func systemMessage(_ errno: Int32) -> String { String(cString: strerror(errno)) }
+
+/// Returns 0 if `key` begins with `prefix`. Otherwise the result is negative if it sorts before such keys, and positive
+/// if after.
+func compareToPrefix(_ key: UnsafeRawBufferPointer, _ prefix: UnsafeRawBufferPointer) -> Int {
+  let shared = commonPrefix(key, prefix)
+  if shared == prefix.count { return 0 }
+  if shared == key.count { return -1 }
+  return key[shared] < prefix[shared] ? -1 : 1
+}

@@ -51,6 +51,14 @@ struct LeafPage {
     return searchTies(from: i &+ 1, head: head, key, length, pageSize: pageSize)
   }
 
+  /// How many entries are smaller than `key`. Unlike `search`, it does not assume that the key has the leaf's prefix.
+  @inline(__always) func place(of key: UnsafeRawBufferPointer, pageSize: Int) -> Int {
+    guard let bytes = key.baseAddress else { return 0 }
+    let order = compareToPrefix(key, UnsafeRawBufferPointer(start: prefix, count: prefixLength))
+    guard order == 0 else { return order > 0 ? count : 0 }
+    return search(bytes, key.count, pageSize: pageSize).index
+  }
+
   /// Binary search among entries whose heads equal the key's, so that keys with a long common start still cost O(log
   /// n).
   @inline(never) private func searchTies(

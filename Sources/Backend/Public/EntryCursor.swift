@@ -106,7 +106,7 @@
     return try arrive(cursor.previous())
   }
 
-  @inline(never) private mutating func arrive(_ found: Bool) throws(DatabaseError) -> Bool {
+  @inline(never) mutating func arrive(_ found: Bool) throws(DatabaseError) -> Bool {
     isOutside = true
     guard found else { return false }
     let key = try cursor.key

@@ -112,9 +112,6 @@ extension Cursor {
 
   /// How many entries of this leaf are smaller than `key`, which is not a long key.
   @inline(__always) func placeInLeaf(of key: UnsafeRawBufferPointer) -> Int {
-    guard let bytes = key.baseAddress else { return 0 }
-    let order = compareToPrefix(key, UnsafeRawBufferPointer(start: leaf.prefix, count: leaf.prefixLength))
-    guard order == 0 else { return order > 0 ? leaf.count : 0 }
-    return leaf.search(bytes, key.count, pageSize: tree.source.pageSize).index
+    leaf.place(of: key, pageSize: tree.source.pageSize)
   }
 }

@@ -46,6 +46,17 @@ import CNeedletail
       next += share
     }
   }
+
+  /// The scan has passed that many entries without a step. One that passes many reads little of the next leaf, except
+  /// for the heads at its start.
+  @inline(__always) mutating func skip(_ entries: Int) {
+    var line = next
+    next += min(entries &* share, 2 &* Self.shareMax)
+    while line < next {
+      nt_prefetch(line)
+      line += 64
+    }
+  }
 }
 
 extension LeafPage {
