@@ -1,4 +1,4 @@
-// Creates and drops more trees than can have their own root. These tests use only the public API.
+// Creates, renames and drops more trees than can have their own root. These tests use only the public API.
 
 import Testing
 
@@ -13,6 +13,12 @@ private func copy(_ found: RawSpan?) -> [UInt8]? {
 private func rejection(_ body: () throws -> Void) -> DatabaseError? {
   do { try body() } catch { return error as? DatabaseError }
   return nil
+}
+
+/// One name in ten is too long for a tree with its own root.
+private func someName(_ random: inout SeededGenerator) -> String {
+  let number = random.below(90)
+  return "tree \(number)" + String(repeating: ".", count: number % 10 == 0 ? 30 * number : 0)
 }
 
 struct ManyTreesTests {
@@ -80,8 +86,19 @@ struct ManyTreesTests {
       }
       try edit { update in
         for _ in 0..<random.below(60) {
-          let number = random.below(90)
-          let name = "tree \(number)" + String(repeating: ".", count: number % 10 == 0 ? 30 * number : 0)
+          let name = someName(&random)
+          if random.below(8) == 0 {
+            let (newName, existed) = (someName(&random), model[name] != nil)
+            let rejected = rejection {
+              let result = try update.renameTree(name, to: newName)
+              #expect(result == existed)
+            }
+            #expect(rejected == (existed && model[newName] != nil ? .treeName(newName) : nil))
+            guard existed, rejected == nil else { continue }
+            model[newName] = model.removeValue(forKey: name)
+            if random.chance(50) { known[newName] = try update.tree(newName) }
+            continue
+          }
           if random.below(12) == 0 {
             let existed = try update.dropTree(name)
             #expect(existed == (model.removeValue(forKey: name) != nil))

@@ -60,7 +60,7 @@ public enum DatabaseError: Error, Sendable, Equatable {
   case readersFull(maximum: Int)
   /// The number of trees has reached its limit.
   case treesFull(maximum: Int)
-  /// A tree's name is empty or too long.
+  /// A tree's name is empty or too long, or the new name for a tree is that of an existing one.
   case treeName(String)
   /// The snapshot has no tree of that name.
   case noSuchTree(String)
@@ -146,6 +146,8 @@ extension DatabaseError: CustomStringConvertible {
     case .readersFull(let maximum):
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"
+    case .treeName(let name) where isTreeName(name):
+      "a tree named \(name.debugDescription) exists already: drop it first, or choose another name"
     case .treeName(let name): "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
     case .noSuchTree(let name): "there is no tree named \"\(name)\""
     case .batchClosed: "the write batch was used outside its write call"

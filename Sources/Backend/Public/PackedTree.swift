@@ -127,13 +127,21 @@ extension WriteBatch {
     let tree = edited.openContainerTree()
     let packedID = try view(tree).lastPackedID() + 1
     guard packedID < .max - 1 else { throw .treesFull(maximum: Int(packedID)) }
-    try withUnsafeTemporaryAllocation(byteCount: 4, alignment: 4) { (number) throws(DatabaseError) in
-      number.storeBytes(of: packedID.littleEndian, as: UInt32.self)
-      let number = UnsafeRawBufferPointer(number)
-      try withPackedKey(.max, noKey) { (key) throws(DatabaseError) in try put(tree, key, number) }
-      try withPackedKey(naming: name) { (key) throws(DatabaseError) in try put(tree, key, number) }
-    }
+    try withPackedKey(.max, noKey) { (key) throws(DatabaseError) in try put(packedID, under: key) }
+    try withPackedKey(naming: name) { (key) throws(DatabaseError) in try put(packedID, under: key) }
     return TreePlace(id: tree, packedID: packedID)
+  }
+
+  /// The entries keep their number, so they stay where they are.
+  func renamePacked(_ packedID: UInt32, from name: String, to newName: String) throws(DatabaseError) {
+    try withPackedKey(naming: newName) { (key) throws(DatabaseError) in try put(packedID, under: key) }
+    _ = try withPackedKey(naming: name) { (key) throws(DatabaseError) in try delete(containerTree, key) }
+  }
+
+  private func put(_ packedID: UInt32, under key: UnsafeRawBufferPointer) throws(DatabaseError) {
+    try withUnsafeBytes(of: packedID.littleEndian) { (number) throws(DatabaseError) in
+      try put(containerTree, key, number)
+    }
   }
 
   /// Returns false if the tree does not exist.
@@ -145,10 +153,15 @@ extension WriteBatch {
     return try withPackedKey(naming: name) { (key) throws(DatabaseError) in try delete(place.id, key) }
   }
 
-  func deleteAll(_ place: TreePlace) throws(DatabaseError) -> UInt64 {
-    guard place.packedID != 0 else { return try delete(place.id, from: nil, to: nil) }
-    return try withPackedKey(place.packedID, noKey) { (from) throws(DatabaseError) in
-      try withPackedKey(place.packedID + 1, noKey) { (to) throws(DatabaseError) in
+  func deleteAll(_ place: TreePlace) throws(DatabaseError) -> UInt64 { try delete(from: noKey, to: nil, of: place) }
+
+  /// If `to` is nil, the range includes the tree's last key.
+  func delete(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, of place: TreePlace) throws(DatabaseError)
+    -> UInt64
+  {
+    guard place.packedID != 0 else { return try delete(place.id, from: from.isEmpty ? nil : from, to: to) }
+    return try withPackedKey(place.packedID, from) { (from) throws(DatabaseError) in
+      try withPackedKey(place.packedID + (to == nil ? 1 : 0), to ?? noKey) { (to) throws(DatabaseError) in
         try delete(place.id, from: from, to: to)
       }
     }

@@ -65,12 +65,11 @@ extension WriteBatch {
     return true
   }
 
-  func delete(from: RawSpan, to: RawSpan, in place: TreePlace) throws(DatabaseError) -> UInt64 {
-    let count = try place.withKey(from) { (from) throws(DatabaseError) in
-      try place.withKey(to) { (to) throws(DatabaseError) in
-        try edit(isDeletion: true) { () throws(DatabaseError) in try delete(place.id, from: from, to: to) }
-      }
-    }
+  /// If `to` is nil, the range includes the tree's last key.
+  func delete(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, in place: TreePlace) throws(DatabaseError)
+    -> UInt64
+  {
+    let count = try edit(isDeletion: true) { () throws(DatabaseError) in try delete(from: from, to: to, of: place) }
     if count > 0 { keyTypes.noteDeletion(in: place) }
     return count
   }

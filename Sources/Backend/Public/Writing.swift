@@ -40,6 +40,18 @@ public struct Update: ~Copyable, ~Escapable {
     try batch.removeTree(name)
   }
 
+  /// Gives a tree another name. Returns false, and changes nothing, if there is no tree named `name`.
+  ///
+  /// The entries stay where they are, unless one of the first 48 trees gets a name of more than 31 bytes. That copies
+  /// them, and if it fails, the update is rolled back. Snapshots that began earlier still see the old name. A `TreeName`
+  /// stands for its name, so it does not follow the entries.
+  ///
+  /// Throws `treeName` if a tree named `newName` exists, or unless that name has 1 to 32,768 bytes.
+  @discardableResult
+  public func renameTree(_ name: String, to newName: String) throws(DatabaseError) -> Bool {
+    try batch.renameTree(name, to: newName)
+  }
+
   /// Sets `key` to `value`, copying both. O(log n).
   ///
   /// Throws `keyLength`, `valueLength`, `noSpace` or `corrupt`, and then leaves the entry unchanged.
@@ -59,7 +71,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// `corrupt`, and then deletes nothing.
   @discardableResult
   public func delete(from: RawSpan, to: RawSpan, in tree: TreeName) throws(DatabaseError) -> UInt64 {
-    try batch.delete(from: from, to: to, in: batch.place(of: tree))
+    try delete(lower: from.withUnsafeBytes { $0 }, upper: to.withUnsafeBytes { $0 }, in: tree)
   }
 
   /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
@@ -160,6 +172,13 @@ extension Update {
   package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
     guard let place = try batch.place(named: name) else { return nil }
     return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
+  }
+
+  /// If `upper` is nil, the range includes the tree's last key.
+  package func delete(lower: UnsafeRawBufferPointer, upper: UnsafeRawBufferPointer?, in tree: TreeName)
+    throws(DatabaseError) -> UInt64
+  {
+    try batch.delete(from: lower, to: upper, in: batch.place(of: tree))
   }
 
   package func entryCursor(in tree: TreeName) throws(DatabaseError) -> EntryCursor { try batch.cursor(tree) }

@@ -6,7 +6,7 @@ struct TreeCatalog {
   private(set) var names: [String] = []
   /// Whether the batch has changed `names`.
   private(set) var hasNewNames = false
-  /// Changes when a tree's slot may be reassigned: the tree is dropped, or the batch that created it is aborted. It
+  /// Changes when a tree's slot may be reassigned: the tree is dropped or renamed, or the batch that created it is aborted. It
   /// starts at a random value, so that a handle from another database is resolved by name.
   private(set) var generation = UInt64.random(in: 0...(.max / 2))
   /// Whether the batch has created a tree for which a handle may exist.
@@ -31,6 +31,12 @@ struct TreeCatalog {
   func canHaveRoot(for name: String) -> Bool {
     let own = names.prefix(namedTreesMax)
     return Meta.isValidName(name) && !own.contains(name) && (own.count < namedTreesMax || own.contains(""))
+  }
+
+  /// Whether a tree can keep its own root under that name.
+  func canRename(_ tree: TreeID, to name: String) -> Bool {
+    let equivalent = names.prefix(namedTreesMax).firstIndex(of: name)
+    return Meta.isValidName(name) && (equivalent == nil || equivalent == Int(tree.raw))
   }
 
   var firstFreeSlot: Int { names.prefix(namedTreesMax).firstIndex(of: "") ?? names.count }

@@ -29,7 +29,7 @@ extension WriteBatch {
     return names.indices.map { TreeID(UInt8($0)) }
   }
 
-  private func setName(_ name: String, _ slot: Int) {
+  func setName(_ name: String, _ slot: Int) {
     catalog.setName(name, slot)
     if name.isEmpty || slot == namedTreesMax { needs(version: FormatVersion.freeNames) }
     changed()
