@@ -43,6 +43,20 @@ extension Codec<[UInt8]> {
   public static var bytes: Self { Codec(encode: { $0 }, decode: { bytes in bytes.withUnsafeBytes { [UInt8]($0) } }) }
 }
 
+extension Codec<Data> {
+  /// Stores the bytes as they are.
+  public static var data: Self {
+    Codec(encode: { [UInt8]($0) }, decode: { bytes in bytes.withUnsafeBytes { Data($0) } })
+  }
+}
+
+extension Codec<Void> {
+  /// Stores nothing, for an index or a set, whose keys say everything. A stored value that is not empty causes an error.
+  public static var empty: Self {
+    Codec(encode: { [] }, decode: { bytes in if !bytes.isEmpty { throw Malformed("the value is not empty") } })
+  }
+}
+
 extension String {
   init(storedUTF8 bytes: UnsafeRawBufferPointer) throws(Malformed) {
     guard let text = try? UTF8Span(validating: bytes.assumingMemoryBound(to: UInt8.self).span) else {

@@ -13,6 +13,13 @@ public struct KeyEncoder: ~Copyable {
 
   @inlinable init() { buffer = KeyBuffer() }
 
+  /// Has the bytes with which all keys begin that have these parts and further ones.
+  init(leadingParts: some TableKey) {
+    self.init()
+    leadingParts.encode(to: &self)
+    endPart()
+  }
+
   /// Returns the bytes under which a table stores `key`, for use with the engine's own calls.
   @inlinable public static func encode(_ key: some TableKey) -> [UInt8] {
     var encoder = KeyEncoder()

@@ -1,4 +1,4 @@
-// The part of a table that a scan visits, as encoded keys, and the scan itself.
+// The part of a table that a call selects, as encoded keys, and the engine's calls on it.
 
 import NeedletailBackend
 
@@ -7,25 +7,59 @@ import NeedletailBackend
   private var lower: [UInt8]
   /// Exclusive. Nil for no bound.
   private var upper: [UInt8]?
-  private let reversed: Bool
-  private var limit: Int
+  private var reversed = false
+  private var limit = Int.max
 
-  @usableFromInline init<Key: TableKey>(from: Key?, to: Key?, after: Key?, reversed: Bool, limit: Int) {
+  @usableFromInline init<Key: TableKey>(from: Key?, to: Key?) {
     (lower, upper) = (from.map { KeyEncoder.encode($0) } ?? [], to.map { KeyEncoder.encode($0) })
-    (self.reversed, self.limit) = (reversed, limit)
-    if let after { resume(after: KeyEncoder.encode(after)) }
   }
 
-  /// `isWholePart`: the keys have `prefix` as their first part. Otherwise they only begin with its bytes.
-  @usableFromInline init(prefix: some TableKey, isWholePart: Bool, after: (some TableKey)?, reversed: Bool, limit: Int)
-  {
+  /// The keys that begin with the bytes of `prefix`.
+  @usableFromInline init(prefix: some TableKey) {
     var encoder = KeyEncoder()
     prefix.encode(to: &encoder)
-    if isWholePart { encoder.endPart() }
+    self.init(beginningWith: encoder)
+  }
+
+  /// The keys with that first part.
+  @usableFromInline init(first: some TableKey) { self.init(beginningWith: KeyEncoder(leadingParts: first)) }
+
+  /// The keys with that first part, and with the rest between the bounds.
+  @usableFromInline init<Rest: TableKey>(first: some TableKey, from: Rest?, to: Rest?) {
+    self.init(first: first)
+    if let from { lower = KeyEncoder.encode(Pair(first, from)) }
+    if let to { upper = KeyEncoder.encode(Pair(first, to)) }
+  }
+
+  /// The keys with that first part, and with the second of three or more parts between the bounds.
+  @usableFromInline init<Second: TableKey>(first: some TableKey, secondFrom from: Second?, to: Second?) {
+    self.init(first: first)
+    if let from { lower = RowRange(first: Pair(first, from)).lower }
+    if let to { upper = RowRange(first: Pair(first, to)).lower }
+  }
+
+  private init(beginningWith encoder: consuming KeyEncoder) {
     lower = encoder.bytes()
     upper = encoder.buffer.moveBeyondPrefix() ? encoder.bytes() : nil
+  }
+
+  @usableFromInline consuming func page(after: (some TableKey)?, _ reversed: Bool, _ limit: Int) -> RowRange {
     (self.reversed, self.limit) = (reversed, limit)
     if let after { resume(after: KeyEncoder.encode(after)) }
+    return self
+  }
+
+  func count(_ table: String, in transaction: borrowing some TableReader & ~Copyable & ~Escapable) throws -> Int {
+    guard let tree = try transaction._tree(named: table).slice else { return 0 }
+    return try withBounds { lower, upper in
+      let (start, end) = (try tree.rank(lower), try upper.map(tree.rank) ?? tree.count())
+      return start < end ? Int(clamping: end - start) : 0
+    }
+  }
+
+  func delete(_ table: String, in update: borrowing Update) throws -> Int {
+    guard let tree = try update.existingTree(table) else { return 0 }
+    return try withBounds { Int(clamping: try update.delete(lower: $0, upper: $1, in: tree)) }
   }
 
   /// Omits `key`, and the keys that the scan would visit before it.
@@ -39,14 +73,18 @@ import NeedletailBackend
 
   /// Calls `body` with each stored key and value. It may edit the table, after which it must not use its arguments.
   @usableFromInline consuming func scan(
-    _ table: String, in transaction: borrowing some TableReader & ~Copyable & ~Escapable,
+    _ table: String, in transaction: borrowing some TableReader & ~Copyable & ~Escapable, readsValues: Bool = true,
     _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws -> Void
   ) throws {
     var isResumed = false
     while limit > 0, let tree = try transaction._tree(named: table).slice {
       let edits = transaction._edits
       var scan = BoundedScan(tree, reversed: reversed)
-      try begin(&scan, requestsPages: !isResumed)
+      scan.readsValues = readsValues
+      try withBounds { lower, upper in
+        if !isResumed { scan.expect(from: lower, to: upper, limit: limit) }
+        try scan.begin(from: lower, to: upper)
+      }
       isResumed = false
       while limit > 0, !isResumed {
         guard let (key, value) = try scan.next() else { return }
@@ -59,13 +97,9 @@ import NeedletailBackend
     }
   }
 
-  private func begin(_ scan: inout BoundedScan, requestsPages: Bool) throws {
+  private func withBounds<R>(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer?) throws -> R) rethrows -> R {
     try lower.withUnsafeBytes { lower in
-      try (upper ?? []).withUnsafeBytes { bound in
-        let upper = upper == nil ? nil : bound
-        if requestsPages { scan.expect(from: lower, to: upper, limit: limit) }
-        try scan.begin(from: lower, to: upper)
-      }
+      try (upper ?? []).withUnsafeBytes { try body(lower, upper == nil ? nil : $0) }
     }
   }
 }

@@ -19,9 +19,12 @@ public struct Table<Key: TableKey, Value: Sendable>: Sendable {
   /// Describes a table. `values` converts its values to bytes and back.
   @inlinable public init(_ name: String, values: Codec<Value>) { (self.name, codec) = (name, values) }
 
+  @inlinable func key(_ key: UnsafeRawBufferPointer) throws(TableError) -> Key {
+    do { return try KeyDecoder.decode(key) } catch { throw TableError(.keyDecoding, name, [UInt8](key), error) }
+  }
+
   @inlinable func row(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) throws(TableError) -> Row {
-    let decoded: Key
-    do { decoded = try KeyDecoder.decode(key) } catch { throw TableError(.keyDecoding, name, [UInt8](key), error) }
+    let decoded = try self.key(key)
     do { return (decoded, try codec.decode(value.bytes)) } catch {
       throw TableError(.valueDecoding, name, [UInt8](key), error)
     }

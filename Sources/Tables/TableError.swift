@@ -45,8 +45,8 @@ public struct TableError: Error, CustomStringConvertible {
       switch (kind, rejectedType) {
       case (_, let type?):
         "cannot put a key of the type \(type), because stored keys such as \(quotedKey) have another type; declare the "
-          + "type that wrote the table, or migrate: copy the rows into a new table, or delete each row before you put "
-          + "its replacement"
+          + "type that wrote the table, or migrate: rename the table and copy its rows back, or delete each row before you "
+          + "put its replacement"
       case (.keyDecoding, _):
         "cannot decode the stored key \(quotedKey); check that the key type is the one that wrote the table"
       case (.valueDecoding, _):

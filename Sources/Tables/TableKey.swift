@@ -4,8 +4,9 @@ import FoundationEssentials
 
 /// A type whose values can be the keys of a `Table`, or parts of such keys.
 ///
-/// Strings, byte arrays, integers, `UUID` and `Pair` conform. To conform a struct, encode its fields in the order by
-/// which the rows are to be sorted, and decode them in the same order:
+/// Strings, byte arrays, integers, `UUID` and `Pair` conform. Other standard types have wrappers, such as `DateKey`. To
+/// conform a struct, encode its fields in the order by which the rows are to be sorted, and decode them in the same
+/// order:
 ///
 /// ```swift
 /// struct Visit: TableKey {

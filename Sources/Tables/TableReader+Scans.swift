@@ -14,7 +14,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
     in table: Table<Key, Value>, from: Key? = nil, to: Key? = nil, after: Key? = nil, reversed: Bool = false,
     limit: Int = .max
   ) throws -> [(key: Key, value: Value)] {
-    try rows(table, RowRange(from: from, to: to, after: after, reversed: reversed, limit: limit))
+    try rows(table, RowRange(from: from, to: to).page(after: after, reversed, limit))
   }
 
   /// Returns the rows whose keys have exactly `prefix` as their first part.
@@ -25,8 +25,27 @@ extension TableReader where Self: ~Copyable & ~Escapable {
     in table: Table<Pair<First, Second>, Value>, prefix: First, after: Second? = nil, reversed: Bool = false,
     limit: Int = .max
   ) throws -> [(key: Pair<First, Second>, value: Value)] {
-    let after = after.map { Pair(prefix, $0) }
-    return try rows(table, RowRange(prefix: prefix, isWholePart: true, after: after, reversed: reversed, limit: limit))
+    try rows(table, RowRange(first: prefix).page(after: after.map { Pair(prefix, $0) }, reversed, limit))
+  }
+
+  /// Returns the rows whose keys have `prefix` as their first part, and a second part from `from` (inclusive) to `to`
+  /// (exclusive).
+  @_disfavoredOverload @inlinable public func rows<First, Second, Value>(
+    in table: Table<Pair<First, Second>, Value>, prefix: First, from: Second? = nil, to: Second? = nil,
+    after: Second? = nil, reversed: Bool = false, limit: Int = .max
+  ) throws -> [(key: Pair<First, Second>, value: Value)] {
+    try rows(
+      table, RowRange(first: prefix, from: from, to: to).page(after: after.map { Pair(prefix, $0) }, reversed, limit))
+  }
+
+  /// The same for keys of three parts, such as an index's status, date and ID. `from` and `to` bound the middle part.
+  @_disfavoredOverload @inlinable public func rows<First, Second, Third, Value>(
+    in table: Table<Pair<First, Pair<Second, Third>>, Value>, prefix: First, from: Second? = nil, to: Second? = nil,
+    after: Pair<Second, Third>? = nil, reversed: Bool = false, limit: Int = .max
+  ) throws -> [(key: Pair<First, Pair<Second, Third>>, value: Value)] {
+    try rows(
+      table,
+      RowRange(first: prefix, secondFrom: from, to: to).page(after: after.map { Pair(prefix, $0) }, reversed, limit))
   }
 
   /// Returns the rows whose keys begin with the bytes of `prefix`, in a table whose keys are strings or byte arrays.
@@ -35,7 +54,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
   @inlinable public func rows<Key: Collection, Value>(
     in table: Table<Key, Value>, prefix: Key, after: Key? = nil, reversed: Bool = false, limit: Int = .max
   ) throws -> [(key: Key, value: Value)] {
-    try rows(table, RowRange(prefix: prefix, isWholePart: false, after: after, reversed: reversed, limit: limit))
+    try rows(table, RowRange(prefix: prefix).page(after: after, reversed, limit))
   }
 
   /// Calls `body` with each row that `rows(in:from:to:after:reversed:limit:)` would return. Rethrows its errors.
@@ -46,7 +65,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
     in table: Table<Key, Value>, from: Key? = nil, to: Key? = nil, after: Key? = nil, reversed: Bool = false,
     limit: Int = .max, _ body: (_ key: Key, _ value: Value) throws -> Void
   ) throws {
-    try forEach(table, RowRange(from: from, to: to, after: after, reversed: reversed, limit: limit), body)
+    try forEach(table, RowRange(from: from, to: to).page(after: after, reversed, limit), body)
   }
 
   /// Calls `body` with each row whose key has exactly `prefix` as its first part. In an update, `body` may edit rows.
@@ -54,9 +73,31 @@ extension TableReader where Self: ~Copyable & ~Escapable {
     in table: Table<Pair<First, Second>, Value>, prefix: First, after: Second? = nil, reversed: Bool = false,
     limit: Int = .max, _ body: (_ key: Pair<First, Second>, _ value: Value) throws -> Void
   ) throws {
-    let after = after.map { Pair(prefix, $0) }
+    try forEach(table, RowRange(first: prefix).page(after: after.map { Pair(prefix, $0) }, reversed, limit), body)
+  }
+
+  /// Calls `body` with each row whose key has `prefix` as its first part, and a second part from `from` (inclusive) to
+  /// `to` (exclusive). In an update, `body` may edit rows.
+  @_disfavoredOverload @inlinable public func forEach<First, Second, Value>(
+    in table: Table<Pair<First, Second>, Value>, prefix: First, from: Second? = nil, to: Second? = nil,
+    after: Second? = nil, reversed: Bool = false, limit: Int = .max,
+    _ body: (_ key: Pair<First, Second>, _ value: Value) throws -> Void
+  ) throws {
     try forEach(
-      table, RowRange(prefix: prefix, isWholePart: true, after: after, reversed: reversed, limit: limit), body)
+      table, RowRange(first: prefix, from: from, to: to).page(after: after.map { Pair(prefix, $0) }, reversed, limit),
+      body)
+  }
+
+  /// The same for keys of three parts. `from` and `to` bound the middle part.
+  @_disfavoredOverload @inlinable public func forEach<First, Second, Third, Value>(
+    in table: Table<Pair<First, Pair<Second, Third>>, Value>, prefix: First, from: Second? = nil, to: Second? = nil,
+    after: Pair<Second, Third>? = nil, reversed: Bool = false, limit: Int = .max,
+    _ body: (_ key: Pair<First, Pair<Second, Third>>, _ value: Value) throws -> Void
+  ) throws {
+    try forEach(
+      table,
+      RowRange(first: prefix, secondFrom: from, to: to).page(after: after.map { Pair(prefix, $0) }, reversed, limit),
+      body)
   }
 
   /// Calls `body` with each row whose key begins with the bytes of `prefix`. In an update, `body` may edit rows.
@@ -64,8 +105,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
     in table: Table<Key, Value>, prefix: Key, after: Key? = nil, reversed: Bool = false, limit: Int = .max,
     _ body: (_ key: Key, _ value: Value) throws -> Void
   ) throws {
-    try forEach(
-      table, RowRange(prefix: prefix, isWholePart: false, after: after, reversed: reversed, limit: limit), body)
+    try forEach(table, RowRange(prefix: prefix).page(after: after, reversed, limit), body)
   }
 
   @inlinable func rows<Key, Value>(_ table: Table<Key, Value>, _ range: RowRange) throws -> [(key: Key, value: Value)] {

@@ -24,6 +24,9 @@ extension Update {
     }
   }
 
+  /// Inserts `key` into a table without values, such as an index.
+  public func put<Key>(_ key: Key, in table: Table<Key, Void>) throws { try put(key, (), in: table) }
+
   /// Throws if neither the first nor the last stored key has the parts of `Key`. With keys of two types, the table could
   /// not be listed with either.
   @inline(never) private func checkStoredKeys<Key, Value>(of table: Table<Key, Value>, in tree: TreeName) throws {
@@ -53,5 +56,36 @@ extension Update {
       guard let tree = try existingTree(table.name) else { return false }
       return try delete(key.bytes, in: tree)
     }
+  }
+
+  /// Deletes the rows with keys from `from` (inclusive) to `to` (exclusive), and returns their number. Nil means no bound.
+  ///
+  /// It decodes no row, and its cost depends on the number of pages. Throws `DatabaseError`.
+  @discardableResult
+  public func delete<Key, Value>(in table: Table<Key, Value>, from: Key?, to: Key?) throws -> Int {
+    try RowRange(from: from, to: to).delete(table.name, in: self)
+  }
+
+  /// Deletes the rows whose keys have `prefix` as their first part, and a second part from `from` (inclusive) to `to`
+  /// (exclusive). Returns their number.
+  @discardableResult
+  public func delete<First, Second, Value>(
+    in table: Table<Pair<First, Second>, Value>, prefix: First, from: Second? = nil, to: Second? = nil
+  ) throws -> Int {
+    try RowRange(first: prefix, from: from, to: to).delete(table.name, in: self)
+  }
+
+  /// The same for keys of three parts. `from` and `to` bound the middle part.
+  @_disfavoredOverload @discardableResult
+  public func delete<First, Second, Third, Value>(
+    in table: Table<Pair<First, Pair<Second, Third>>, Value>, prefix: First, from: Second? = nil, to: Second? = nil
+  ) throws -> Int {
+    try RowRange(first: prefix, secondFrom: from, to: to).delete(table.name, in: self)
+  }
+
+  /// Deletes the rows whose keys begin with the bytes of `prefix`, and returns their number.
+  @discardableResult
+  public func delete<Key: Collection, Value>(in table: Table<Key, Value>, prefix: Key) throws -> Int {
+    try RowRange(prefix: prefix).delete(table.name, in: self)
   }
 }

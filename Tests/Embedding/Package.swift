@@ -19,8 +19,9 @@ let package = Package(
       : .package(name: "needletail", path: needletail, traits: [])
   ],
   targets: [
-    program("embedding", "NeedletailBackend", "NeedletailSnapshot"),
+    program("embedding", "NeedletailBackend", "NeedletailSnapshot", "NeedletailTables"),
     program("lifetimes", "NeedletailTables"),
+    program("own-keys", "NeedletailTables"),
     // Their main.swift is the code of a page: run.sh writes it.
     program("embedding-page", "NeedletailBackend", "NeedletailSnapshot", "NeedletailTables"),
     program("tables-page", "NeedletailTables"),

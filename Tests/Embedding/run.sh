@@ -14,4 +14,5 @@ build_package
 mkdir "$work/files"
 "$programs/embedding" "$work/files" "${3:-}"
 [ -n "${3:-}" ] || run_lifetimes "$programs"
+[ -n "${3:-}" ] || "$programs/own-keys" "$work/files/own-keys"
 [ -n "${3:-}" ] || run_pages "$programs" "$1"

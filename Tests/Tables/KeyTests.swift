@@ -38,7 +38,7 @@ struct KeyTests {
     }
     for type in sampleTypes {
       let rejected = try check(type)
-      #expect((rejected == 0) == (type == [UInt8].self), "seed \(seed), \(type)")
+      #expect((rejected == 0) == (type == [UInt8].self || type == DataKey.self), "seed \(seed), \(type)")
     }
   }
 
@@ -64,6 +64,23 @@ struct KeyTests {
     let bytes = KeyEncoder.encode(key)
     #expect(DatabaseKind.integerKeysWithDuplicates.encode(entry).key == KeyEncoder.encode(Pair(bytes, entry.value)))
     #expect(DatabaseKind.integerKeysAndDuplicates.encode(entry).key == KeyEncoder.encode(Pair(bytes, value)))
+  }
+
+  /// The other tests take a wrapper's number from the wrapper.
+  @Test(arguments: seeds(2)) func aWrapperKeepsItsNumberOrDateAndComparesAsItsKeyDoes(seed: UInt64) throws {
+    func reread<Key: TableKey>(_ key: Key) throws -> Key {
+      let bytes = KeyEncoder.encode(key)
+      return try KeyDecoder.decode(Key.self, from: bytes.span.bytes)
+    }
+    var random = SeededGenerator(seed)
+    for _ in 0..<1000 {
+      let (a, b, single) = (Double.sample(&random), Double.sample(&random), Float.sample(&random))
+      #expect(try reread(DoubleKey(a)).value.part == a.part && reread(FloatKey(single)).value.part == single.part)
+      #expect(
+        (DoubleKey(a) == DoubleKey(b)) == (a.part == b.part) && (DoubleKey(a) < DoubleKey(b)) == (a.part < b.part))
+      let date = Date(timeIntervalSinceReferenceDate: .random(in: -1e9...1e9, using: &random))
+      for date in [date, .now, .distantPast, .distantFuture] { #expect(try reread(DateKey(date)).value == date) }
+    }
   }
 
   @Test func aStructAndNestedPairsWithTheSamePartsHaveTheSameBytes() {
@@ -105,6 +122,14 @@ private struct Vector: Decodable {
     kinds["String"] = (String.self, { @Sendable in $0 })
     kinds["Bytes"] = ([UInt8].self, { @Sendable in hex($0) })
     kinds["UUID"] = (UUID.self, { @Sendable in UUID(uuidString: $0) })
+    kinds["Double"] = (DoubleKey.self, { @Sendable in Double($0).map { DoubleKey($0) } })
+    kinds["Float"] = (FloatKey.self, { @Sendable in Float($0).map { FloatKey($0) } })
+    kinds["Date"] = (
+      DateKey.self, { @Sendable in Double($0).map { DateKey(Date(timeIntervalSinceReferenceDate: $0)) } }
+    )
+    kinds["Bool"] = (BoolKey.self, { @Sendable in Bool($0).map { BoolKey($0) } })
+    kinds["Data"] = (DataKey.self, { @Sendable in DataKey(Data(hex($0))) })
+    kinds["Optional String"] = (OptionalKey<String>.self, { @Sendable in OptionalKey($0 == "nil" ? nil : $0) })
     for case let type as any (Sample & FixedWidthInteger).Type in sampleTypes { kinds["\(type)"] = integer(type) }
     return kinds
   }()

@@ -34,7 +34,7 @@ struct KeyTypeTests {
     try put(Int32(1), Int32(7), in: name)
     let error = try #require(rejection { try put(Int64(2), in: name) })
     #expect(error.kind == .keyDecoding && error.table == name && error.key == KeyEncoder.encode(Int32(7)))
-    #expect(error.description.contains("Int64") && error.description.contains("copy the rows into a new table"))
+    #expect(error.description.contains("Int64") && error.description.contains("rename the table"))
     #expect(try keys(Int32.self, in: name) == [1, 7])
   }
 

@@ -15,12 +15,15 @@ enum Part: Hashable, Comparable {
   case signed(Int128)
   case unsigned(UInt128)
   case bytes([UInt8])
+  /// Nil for NaN, which comes last.
+  case real(Double?)
 
   static func < (a: Part, b: Part) -> Bool {
     switch (a, b) {
     case (.signed(let a), .signed(let b)): a < b
     case (.unsigned(let a), .unsigned(let b)): a < b
     case (.bytes(let a), .bytes(let b)): a.lexicographicallyPrecedes(b)
+    case (.real(let a), .real(let b)): a.map { a in b.map { a < $0 } ?? true } ?? false
     default: preconditionFailure("keys of one type have parts of the same types")
     }
   }
@@ -28,6 +31,8 @@ enum Part: Hashable, Comparable {
 
 extension Sample {
   func precedes(_ other: Self) -> Bool { parts.lexicographicallyPrecedes(other.parts) }
+
+  func isWithin(_ from: Self?, _ to: Self?) -> Bool { from.map(precedes) != true && to.map(precedes) != false }
 }
 
 extension Sample where Self: FixedWidthInteger {
@@ -80,6 +85,61 @@ extension UUID: Sample {
   var parts: [Part] { [.bytes(Array(uuidString.utf8))] }
 }
 
+extension BinaryFloatingPoint where RawSignificand: FixedWidthInteger {
+  static func sample(_ random: inout SeededGenerator) -> Self {
+    let edges: [Self] = [
+      0, 1, Self(1).nextUp, .leastNonzeroMagnitude, .leastNormalMagnitude, .greatestFiniteMagnitude, .infinity, .nan,
+      .signalingNaN,
+    ]
+    let any = Self(
+      sign: .plus, exponentBitPattern: RawExponent(random.below(1 << exponentBitCount)),
+      significandBitPattern: RawSignificand.random(in: 0..<1 << significandBitCount, using: &random))
+    let magnitude = random.chance(60) ? random.pick(edges) : any
+    return random.chance(50) ? -magnitude : magnitude
+  }
+
+  var part: Part { .real(isNaN ? nil : Double(self)) }
+}
+
+extension DoubleKey: Sample {
+  static func sample(_ random: inout SeededGenerator) -> Self { Self(.sample(&random)) }
+
+  var parts: [Part] { [value.part] }
+}
+
+extension FloatKey: Sample {
+  static func sample(_ random: inout SeededGenerator) -> Self { Self(.sample(&random)) }
+
+  var parts: [Part] { [value.part] }
+}
+
+extension DateKey: Sample {
+  static func sample(_ random: inout SeededGenerator) -> Self {
+    Self(Date(timeIntervalSinceReferenceDate: .sample(&random)))
+  }
+
+  var parts: [Part] { [value.timeIntervalSinceReferenceDate.part] }
+}
+
+extension BoolKey: Sample {
+  static func sample(_ random: inout SeededGenerator) -> Self { Self(random.chance(50)) }
+
+  var parts: [Part] { [.unsigned(value ? 1 : 0)] }
+}
+
+extension DataKey: Sample {
+  /// A slice, whose indices do not begin at 0.
+  static func sample(_ random: inout SeededGenerator) -> Self { Self(Data([7] + [UInt8].sample(&random)).dropFirst()) }
+
+  var parts: [Part] { [.bytes(Array(value))] }
+}
+
+extension OptionalKey: Sample where Wrapped: Sample {
+  static func sample(_ random: inout SeededGenerator) -> Self { Self(random.chance(30) ? nil : .sample(&random)) }
+
+  var parts: [Part] { value.map { [.unsigned(1)] + $0.parts } ?? [.unsigned(0)] }
+}
+
 extension Pair: Sample where First: Sample, Second: Sample {
   static func sample(_ random: inout SeededGenerator) -> Self { Pair(.sample(&random), .sample(&random)) }
 
@@ -122,7 +182,11 @@ let sampleTypes: [any Sample.Type] = [
   Int.self, Int8.self, Int16.self, Int32.self, Int64.self, Int128.self, UInt.self, UInt8.self, UInt16.self, UInt32.self,
   UInt64.self, UInt128.self, String.self, [UInt8].self, UUID.self, Visit.self, Status.self, Pair<String, Int64>.self,
   Pair<[UInt8], [UInt8]>.self, Pair<Pair<String, Int8>, [UInt8]>.self, Pair<UUID, Pair<[UInt8], String>>.self,
-  Pair<Pair<[UInt8], String>, Pair<Status, Visit>>.self,
+  Pair<Pair<[UInt8], String>, Pair<Status, Visit>>.self, DoubleKey.self, FloatKey.self, DateKey.self, BoolKey.self,
+  DataKey.self,
+  OptionalKey<String>.self, OptionalKey<OptionalKey<Int8>>.self,
+  Pair<DataKey, Pair<OptionalKey<DataKey>, DateKey>>.self,
+  Pair<String, OptionalKey<Visit>>.self,
 ]
 
 /// A database in a directory of its own.

@@ -28,7 +28,8 @@ private struct Model<Key: Sample> {
   }
 
   func expect(
-    _ rows: [(key: Key, value: Int)], visited: [Int], after: Key?, _ paging: (reversed: Bool, limit: Int),
+    _ rows: [(key: Key, value: Int)], visited: [Int], listed: [Key], count: Int, after: Key?,
+    _ paging: (reversed: Bool, limit: Int),
     where isIncluded: (Key) -> Bool
   ) throws {
     let all = keys.indices.filter { i in
@@ -36,7 +37,10 @@ private struct Model<Key: Sample> {
     }
     let expected = Array((paging.reversed ? all.reversed() : all).prefix(max(0, paging.limit)))
     try #require(rows.map(\.value) == expected && visited == expected, "seed \(seed), \(Key.self)")
-    try #require(rows.map(\.key.parts) == expected.map { keys[$0].parts }, "seed \(seed), \(Key.self)")
+    for found in [rows.map(\.key), listed] {
+      try #require(found.map(\.parts) == expected.map { keys[$0].parts }, "seed \(seed), \(Key.self)")
+    }
+    try #require(count == keys.count(where: isIncluded), "seed \(seed), \(Key.self)")
   }
 }
 
@@ -71,8 +75,11 @@ private enum Ranges<Key: Sample>: Check {
     }
     try model.expect(
       transaction.rows(in: table, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
-      visited: visited, after: after, paging
-    ) { from.map($0.precedes) != true && to.map($0.precedes) != false }
+      visited: visited,
+      listed: transaction.keys(
+        in: table, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
+      count: transaction.count(in: table, from: from, to: to), after: after, paging
+    ) { $0.isWithin(from, to) }
 
     let i = model.random.below(model.keys.count)
     let (value, count) = (try transaction.get(model.keys[i], in: table), try transaction.count(in: table))
@@ -92,8 +99,57 @@ private enum FirstParts<First: Sample, Second: Sample>: Check {
     }
     try model.expect(
       transaction.rows(in: table, prefix: prefix, after: after, reversed: paging.reversed, limit: paging.limit),
-      visited: visited, after: after.map { Pair(prefix, $0) }, paging
+      visited: visited,
+      listed: transaction.keys(in: table, prefix: prefix, after: after, reversed: paging.reversed, limit: paging.limit),
+      count: transaction.count(in: table, prefix: prefix), after: after.map { Pair(prefix, $0) }, paging
     ) { $0.first.parts == prefix.parts }
+  }
+}
+
+private enum SecondParts<Second: Sample>: Check {
+  static func run(
+    _ model: inout Model<Pair<Status, Second>>, _ transaction: borrowing some TableReader & ~Copyable & ~Escapable
+  ) throws {
+    let (table, prefix, paging) = (model.table, model.someKey().first, model.paging())
+    let bounds = (0..<2).map { _ in model.random.chance(70) ? model.someKey().second : nil }
+    let (from, to, after) = (bounds[0], bounds[1], model.random.chance(30) ? model.someKey().second : nil)
+    var visited: [Int] = []
+    try transaction.forEach(
+      in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit
+    ) { visited.append($1) }
+    try model.expect(
+      transaction.rows(
+        in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
+      visited: visited,
+      listed: transaction.keys(
+        in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
+      count: transaction.count(in: table, prefix: prefix, from: from, to: to), after: after.map { Pair(prefix, $0) },
+      paging
+    ) { $0.first.parts == prefix.parts && $0.second.isWithin(from, to) }
+  }
+}
+
+private enum MiddleParts<Second: Sample>: Check {
+  static func run(
+    _ model: inout Model<Pair<Status, Pair<Second, [UInt8]>>>,
+    _ transaction: borrowing some TableReader & ~Copyable & ~Escapable
+  ) throws {
+    let (table, prefix, paging) = (model.table, model.someKey().first, model.paging())
+    let bounds = (0..<2).map { _ in model.random.chance(70) ? model.someKey().second.first : nil }
+    let (from, to, after) = (bounds[0], bounds[1], model.random.chance(30) ? model.someKey().second : nil)
+    var visited: [Int] = []
+    try transaction.forEach(
+      in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit
+    ) { visited.append($1) }
+    try model.expect(
+      transaction.rows(
+        in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
+      visited: visited,
+      listed: transaction.keys(
+        in: table, prefix: prefix, from: from, to: to, after: after, reversed: paging.reversed, limit: paging.limit),
+      count: transaction.count(in: table, prefix: prefix, from: from, to: to), after: after.map { Pair(prefix, $0) },
+      paging
+    ) { $0.first.parts == prefix.parts && $0.second.first.isWithin(from, to) }
   }
 }
 
@@ -108,7 +164,9 @@ private enum Beginnings<Key: Sample & Collection>: Check {
     }
     try model.expect(
       transaction.rows(in: table, prefix: prefix, after: after, reversed: paging.reversed, limit: paging.limit),
-      visited: visited, after: after, paging
+      visited: visited,
+      listed: transaction.keys(in: table, prefix: prefix, after: after, reversed: paging.reversed, limit: paging.limit),
+      count: transaction.count(in: table, prefix: prefix), after: after, paging
     ) { KeyEncoder.encode($0).starts(with: KeyEncoder.encode(prefix)) }
   }
 }
@@ -125,6 +183,53 @@ struct ScanTests {
     try FirstParts<String, Pair<Int64, String>>.run(seed: seed)
     try Beginnings<String>.run(seed: seed)
     try Beginnings<[UInt8]>.run(seed: seed)
+  }
+
+  @Test(arguments: seeds(2)) func aRangeWithinAPrefixHasExactlyItsRowsForEveryKeyType(seed: UInt64) throws {
+    func check<Second: Sample>(_: Second.Type) throws {
+      try SecondParts<Second>.run(seed: seed)
+      try MiddleParts<Second>.run(seed: seed)
+    }
+    for type in sampleTypes { try check(type) }
+  }
+
+  @Test(arguments: seeds(4)) func aDeletionRemovesExactlyTheRowsThatItSelects(seed: UInt64) throws {
+    typealias Key = Pair<UInt8, Pair<[UInt8], UInt8>>
+    struct Undo: Error {}
+    var model = Model<Key>(seed: seed)
+    let (fixture, table, keys) = (try Fixture(), model.table, model.keys)
+    let next = Table<Int, Void>(table.name + "+", values: .empty)
+    try fixture.database.update { update in
+      #expect(try update.delete(in: table, prefix: 0) == 0)
+      for (i, key) in keys.enumerated() { try update.put(key, i, in: table) }
+      try update.put(0, in: next)
+    }
+    func check(_ delete: (borrowing Update) throws -> Int, where isSelected: (Key) -> Bool) throws {
+      do {
+        try fixture.database.update { update in
+          let (deleted, left) = (try delete(update), try update.rows(in: table).map(\.value))
+          #expect(
+            deleted == keys.count(where: isSelected) && left == keys.indices.filter { !isSelected(keys[$0]) },
+            "seed \(seed)")
+          #expect(try update.count(in: next) == 1)
+          throw Undo()
+        }
+      } catch is Undo {}
+    }
+    for _ in 0..<50 {
+      let bounds = (0..<2).map { _ in model.random.chance(70) ? model.someKey() : nil }
+      let (from, to, prefix) = (bounds[0], bounds[1], model.someKey().first)
+      try check({ try $0.delete(in: table, from: from, to: to) }, where: { $0.isWithin(from, to) })
+      try check(
+        { try $0.delete(in: table, prefix: prefix, from: from?.second, to: to?.second) },
+        where: { $0.first == prefix && $0.second.isWithin(from?.second, to?.second) })
+      try check(
+        { try $0.delete(in: table, prefix: prefix, from: from?.second.first, to: to?.second.first) },
+        where: { $0.first == prefix && $0.second.first.isWithin(from?.second.first, to?.second.first) })
+      try check(
+        { try $0.delete(in: Table<[UInt8], Void>(table.name, values: .empty), prefix: [prefix]) },
+        where: { $0.first == prefix })
+    }
   }
 
   @Test(arguments: seeds(4)) func aScanInAnUpdateFollowsItsEdits(seed: UInt64) throws {

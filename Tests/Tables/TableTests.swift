@@ -29,6 +29,19 @@ struct TableTests {
     #expect(rows.map(\.key) == [Pair("anna", 7)] && rows.map(\.value) == [Order(item: "anna")])
   }
 
+  @Test func keysAndCountsDecodeNoValueAndTheEmptyCodecRejectsOne() throws {
+    let (blobs, set) = (Table<Int, Data>("t", values: .data), Table<Int, Void>("t", values: .empty))
+    let values = [Data(), Data([0, 255]), Data(repeating: 7, count: 100_000)]
+    try database.update { for (key, value) in values.enumerated() { try $0.put(key, value, in: blobs) } }
+    try database.read { (snapshot) throws in
+      #expect(try snapshot.rows(in: blobs).map(\.value) == values)
+      #expect(try snapshot.keys(in: set, from: 1, limit: 100) == [1, 2] && snapshot.count(in: set, from: 1) == 2)
+      #expect(try snapshot.get(0, in: set) != nil)
+    }
+    let error = #expect(throws: TableError.self) { try database.read { try $0.get(1, in: set) } }
+    #expect(error?.kind == .valueDecoding)
+  }
+
   @Test func anUpdateSeesItsOwnChanges() throws {
     try database.update { update in
       try update.put(Pair("anna", 7), Order(item: "tea"), in: orders)

@@ -14,6 +14,8 @@ package struct BoundedScan: ~Copyable {
   private var mayContinue = false
   /// The cursor is on an entry that `next` has yet to return.
   private var isBeforeFirst = true
+  /// Clear this if the caller ignores the values. The scan then reads no page of a large one.
+  package var readsValues = true
 
   /// The scan is empty until it begins.
   @inline(__always) package init(_ tree: TreeSlice, reversed: Bool) {
@@ -71,7 +73,7 @@ package struct BoundedScan: ~Copyable {
   /// Call it before `begin` if the scan is going to run to its end or to `limit`. A cold reader then requests all of its
   /// pages at once.
   package mutating func expect(from lower: UnsafeRawBufferPointer, to upper: UnsafeRawBufferPointer?, limit: Int) {
-    guard cursor.cursor.isCold, !cursor.isPacked else { return }
+    guard cursor.cursor.isCold, !cursor.isPacked, readsValues else { return }
     // The requests for an inverted range would never meet its end.
     if let upper, compareKeys(lower, upper) >= 0 { return }
     cursor.cursor.request(ScanExtent(lower: lower, upper: upper, descends: direction < 0, entriesMax: limit))
@@ -91,7 +93,7 @@ package struct BoundedScan: ~Copyable {
     if !isOnEntry { (known, mayContinue) = (0, false) } else if known == 0 { try searchForEnd() }
     guard known > 0 else { return nil }
     known -= 1
-    return try cursor.entry
+    return readsValues ? try cursor.entry : (try cursor.key, noKey)
   }
 
   /// Counts the entries of the range in this leaf, from the cursor's on. It reads no value beyond the range.

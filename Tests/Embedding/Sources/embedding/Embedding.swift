@@ -26,6 +26,8 @@ struct Embedding {
     ("trees", makingAndDroppingTrees),
     ("names-of-trees", namesOfTrees),
     ("trees-of-failed-updates", treesOfFailedUpdates),
+    ("killed-in-a-migration", killedInAMigration),
+    ("migrating-together", migratingTogether),
     ("long-keys-and-values", longKeysAndValues),
     ("longest-keys", longestKeys),
     ("deleting-from-a-full-file", deletingFromAFullFile),
@@ -44,6 +46,7 @@ struct Embedding {
     if arguments.count == 4, arguments[1] == "--die" {
       return try publishAndDie(arguments[2], interval_ms: Int(arguments[3]))
     }
+    if arguments.count == 4, arguments[1] == "--migrate" { return try migrate(arguments[2], arguments[3]) }
     let wanted = arguments.count > 2 ? arguments[2] : ""
     let checks = Checks()
     for check in all where wanted.isEmpty || check.name.contains(wanted) {

@@ -3,12 +3,18 @@
 import Foundation
 import NeedletailBackend
 
-/// Runs this program with other arguments, and waits for it.
-func runAgain(_ arguments: String...) throws -> Process {
+/// Starts this program with other arguments.
+func startAgain(_ arguments: [String]) throws -> Process {
   let program = Process()
   program.executableURL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
   program.arguments = arguments
   try program.run()
+  return program
+}
+
+/// Runs this program with other arguments, and waits for it.
+func runAgain(_ arguments: String...) throws -> Process {
+  let program = try startAgain(arguments)
   program.waitUntilExit()
   return program
 }
