@@ -4,13 +4,16 @@ import FoundationEssentials
 import NeedletailBackend
 
 /// A named change of a database's tables, for `Database.migrate(_:)`.
-public struct Migration {
+public struct Migration: Sendable {
   /// Identifies the migration in the file. Never change it once a database has run the migration.
   public let name: String
-  fileprivate let body: (borrowing Update) throws -> Void
+  fileprivate let body: @Sendable (borrowing Update) throws -> Void
 
   /// Describes a migration. `body` makes its changes, and also runs on a new, empty database.
-  public init(_ name: String, _ body: @escaping (borrowing Update) throws -> Void) {
+  ///
+  /// The closure is `Sendable` so that the list can be a static constant. It runs on the thread that calls `migrate`, so
+  /// capturing other values only causes a warning.
+  @preconcurrency public init(_ name: String, _ body: @escaping @Sendable (borrowing Update) throws -> Void) {
     (self.name, self.body) = (name, body)
   }
 

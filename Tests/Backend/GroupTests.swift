@@ -27,4 +27,20 @@ struct GroupTests {
       }
     }
   }
+
+  /// C's callers hold that copy until the cursor moves. A new one would often have the same address, but not the mark.
+  @Test(arguments: [0, 5000]) func aCountKeepsTheCopyOfALongKey(length: Int) throws {
+    let directory = try TemporaryDirectory()
+    let database = try Database.open(directory.file("db"))
+    try database.write { try $0.put($0.openTree("t"), [UInt8](repeating: 1, count: 5000), []) }
+    try database.withSnapshot { snapshot in
+      var cursor = try #require(try snapshot.slice(named: "t")).cursor()
+      _ = try cursor.first()
+      let key = UnsafeMutableRawBufferPointer(mutating: try cursor.key)
+      key[4000] = 2
+      let (count, mark) = (try cursor.countGroup(length: length), key[4000])
+      #expect(count == 1 && mark == 2)
+      _ = consume cursor
+    }
+  }
 }

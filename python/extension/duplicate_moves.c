@@ -62,7 +62,8 @@ static bool move_to_end_of_key(Cursor *cursor, bool is_last) {
 /* Returns false, without an exception, unless it has reached another key. A search must follow, and repeats any error. */
 static bool step_off_key(Cursor *cursor, int step) {
   if (cursor->deleted_key || !is_on_key(cursor)) return false;
-  PyThreadState *thread = transaction_suspend(cursor->txn, transaction_may_wait(cursor->txn));
+  /* It counts as a step: see cursor_move_handle. */
+  PyThreadState *thread = transaction_suspend(cursor->txn, cursor->txn->env->exceeds_memory);
   int code = nt_cursor_skip(cursor->handle, step, cursor->key.key_size, &cursor->last_key, NULL);
   transaction_resume(cursor->txn, thread);
   cursor->by_put = cursor->by_put && code != NT_OK;

@@ -42,9 +42,9 @@ public struct Update: ~Copyable, ~Escapable {
 
   /// Gives a tree another name. Returns false, and changes nothing, if there is no tree named `name`.
   ///
-  /// The entries stay where they are, unless one of the first 48 trees gets a name of more than 31 bytes. That copies
-  /// them, and if it fails, the update is rolled back. Snapshots that began earlier still see the old name. A `TreeName`
-  /// stands for its name, so it does not follow the entries.
+  /// The entries stay where they are, unless one of the first 48 trees gets a name of more than 31 bytes, or another
+  /// Unicode spelling of such a tree's name. That copies them, and if it fails, the update is rolled back. Snapshots that
+  /// began earlier still see the old name. A `TreeName` stands for its name, so it does not follow the entries.
   ///
   /// Throws `treeName` if a tree named `newName` exists, or unless that name has 1 to 32,768 bytes.
   @discardableResult

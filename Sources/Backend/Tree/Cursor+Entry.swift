@@ -41,11 +41,15 @@ extension Cursor {
     }
   }
 
+  /// A long key's bytes after the first `keyMax`.
+  var restOfLongKey: UnsafeRawBufferPointer {
+    get throws(DatabaseError) { try tree.source.splitLong(try tree.source.value(of: leaf, position.index), leaf).rest }
+  }
+
   @inline(never) private mutating func longKey(
     _ stored: UnsafeRawBufferPointer
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
-    let rest = try tree.source.splitLong(try tree.source.value(of: leaf, position.index), leaf).rest
-    let first = tree.source.keyMax
+    let (first, rest) = (tree.source.keyMax, try restOfLongKey)
     if keyPool == nil { longBuffer.free() }
     let buffer = try longBuffer.room(bytes: first + rest.count)
     buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: stored[..<first]))

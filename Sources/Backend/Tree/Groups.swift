@@ -43,8 +43,9 @@ extension EntryCursor {
 
   @inline(never) private mutating func skipBeyondLeaf(_ length: Int, _ direction: Int) throws(DatabaseError) -> Bool {
     var prefix = try groupPrefix(length)
-    // The next leaf is cheaper than a descent, unless it comes from disk for nothing.
-    if length <= cursor.tree.source.keyMax, !cursor.isCold {
+    // The next leaf is cheaper than a descent, and a step keeps a scan's read-ahead. But after a seek, the groups may
+    // be large, and the leaf would come from disk for nothing.
+    if length <= cursor.tree.source.keyMax, !cursor.isCold || cursor.scanDirection != 0 {
       cursor.position.index = direction > 0 ? cursor.leaf.count &- 1 : 0
       guard try cursor.step(direction) else { return false }
       let key = try cursor.storedKey
@@ -58,10 +59,15 @@ extension EntryCursor {
 
   @inline(__always) private func storedLength(_ length: Int) -> Int { isPacked ? length &+ 4 : length }
 
+  /// It avoids `key`, which would replace the copy of a long key that the caller holds.
   private mutating func groupPrefix(_ length: Int) throws(DatabaseError) -> KeyBuffer {
     try Allocation.checkRoom(forArrayOf: length)
+    let keyMax = cursor.tree.source.keyMax
     var prefix = KeyBuffer()
-    prefix.append(UnsafeRawBufferPointer(rebasing: try cursor.key.prefix(length)))
+    prefix.append(UnsafeRawBufferPointer(rebasing: try cursor.storedKey.prefix(min(length, keyMax))))
+    if length > keyMax {
+      prefix.append(UnsafeRawBufferPointer(rebasing: try cursor.restOfLongKey.prefix(length - keyMax)))
+    }
     return prefix
   }
 }
