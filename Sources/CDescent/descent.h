@@ -62,8 +62,9 @@ NT_INLINE long fill_path(Pages *pages, Lookup *lookup, struct nt_path_step *path
   descend(pages, lookup, path, way);
   if (unlikely(lookup->result.count == NT_UNUSUAL)) return 0;
   path[pages->level] = (struct nt_path_step){lookup->page, lookup->index};
-  if (lookup->result.count != NT_MISSING) return NT_SEEK_DONE;
-  return lookup->is_guess && !is_between_entries(lookup) && !pages->trusts_ends ? 0 : NT_SEEK_DONE | NT_SEEK_ABSENT;
+  const long outcome = NT_SEEK_DONE | (lookup->used > TAG_BITS + PART_BITS ? NT_SEEK_MET_TIE : 0);
+  if (lookup->result.count != NT_MISSING) return outcome;
+  return lookup->is_guess && !is_between_entries(lookup) && !pages->trusts_ends ? 0 : outcome | NT_SEEK_ABSENT;
 }
 
 NT_INLINE long seek_plainly(Pages *pages, Span key, struct nt_path_step *path, Way way) {
@@ -82,14 +83,13 @@ NT_INLINE long seek(Pages *pages, Span key, struct nt_path_step *path, long opti
   const long sample = (hash >> TAG_BITS) % NT_SAMPLE_PERIOD ? 0 : NT_SEEK_IN_SAMPLE;
   if (options & NT_HINTS_FOR_SAMPLE && likely(!sample)) return way.seek_plainly(pages, key, path);
   request_bucket(pages, &lookup, hash, true);
-  lookup.shares_hints = !(options & NT_HINTS_FOR_ABSENT);
   const long outcome = fill_path(pages, &lookup, path, way);
   if (unlikely(!outcome)) {
     if (!lookup.is_guess) return 0;
     forget(&lookup, way);
     return way.seek_plainly(pages, (Span){lookup.key, lookup.length}, path) | sample;
   }
-  if (outcome & NT_SEEK_ABSENT && !lookup.shares_hints && likely(is_between_entries(&lookup))) {
+  if (outcome & NT_SEEK_ABSENT && options & NT_HINTS_FOR_ABSENT && likely(is_between_entries(&lookup))) {
     const uint32_t hint = hint_for(pages, &lookup, lookup.index);
     if (hint != lookup.hint) store_hint(pages, lookup.bucket, hint, way.find_tag);
   }

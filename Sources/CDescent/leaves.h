@@ -34,9 +34,6 @@ NT_INLINE void prefetch_leaf(Pages *pages, Lookup *lookup, long n, Way way) {
   const void *page = lookup->page;
   // A seek's caller copies the prefix, and often reads the neighbouring entries.
   if (way.is_seek) prefetch_arrays(page, n, way), prefetch(leaf_prefix(page, n));
-  // Entries of less than a line are as likely to be cached as their hints. Unless a tie needs it, the wait would not pay.
-  if (way.is_seek && lookup->shares_hints && lookup->used == TAG_BITS + PART_BITS && n * LINE > pages->size)
-    lookup->bucket = NULL, lookup->follows_hint = false;
   const uint32_t hint = lookup->hint = hint_of(lookup, way);
   if (hint) {
     const long i = lookup->index = (long)hint >> lookup->used << lost_bits(n, lookup->used);

@@ -26,8 +26,6 @@ typedef struct {
   uint32_t id, hint;
   /// Whether the bucket is read, and whether a hint has chosen a child.
   bool follows_hint, is_guess;
-  /// Whether a seek's table has a hint for each entry of the tree.
-  bool shares_hints;
   Span result;
 } Lookup;
 
@@ -128,5 +126,5 @@ NT_INLINE void request_hint(Pages *pages, Lookup *lookup, bool follows, Way way)
 NT_INLINE void prepare(Lookup *lookup, Span key, uint64_t *word) {
   lookup->key = padded(key.start, key.count, word), lookup->length = key.count;
   lookup->bucket = NULL, lookup->trail = 0, lookup->used = TAG_BITS + PART_BITS;
-  lookup->follows_hint = lookup->is_guess = lookup->shares_hints = false;
+  lookup->follows_hint = lookup->is_guess = false;
 }

@@ -131,6 +131,18 @@ struct SeekHintsTests {
     #expect(policy.hintsPay)
   }
 
+  @Test func existingKeysWithSmallEntriesUseHintsOnlyForTiesInASmallTree() {
+    var policy = SeekPolicy()
+    func skips(_ outcome: Int, isSmall: Bool, entries: UInt64) -> Bool {
+      policy.note(outcome, hasSmallEntries: isSmall, treeEntries: entries)
+      return policy.skipsHints
+    }
+    #expect(skips(0, isSmall: true, entries: 1000) && skips(NT_SEEK_MET_TIE, isSmall: true, entries: 1 << 20))
+    #expect(!skips(0, isSmall: false, entries: 1 << 20) && !skips(NT_SEEK_MET_TIE, isSmall: true, entries: 1000))
+    for _ in 0..<20 { _ = policy.note(NT_SEEK_ABSENT) }
+    #expect(!skips(0, isSmall: true, entries: 1 << 20))
+  }
+
   @Test(arguments: [(10, false), (3, true)]) func theShareOfAbsentKeysChoosesTheTable(period: Int, isOwn: Bool) {
     var policy = SeekPolicy()
     let changes = (0..<1000).count { policy.note(NT_SEEK_DONE | ($0 % period == 0 ? NT_SEEK_ABSENT : 0)) }

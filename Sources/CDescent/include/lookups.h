@@ -113,7 +113,7 @@ enum { NT_HINTS_FOR_ABSENT = 1, NT_HINTS_FOR_SAMPLE = 2 };
 enum { NT_SAMPLE_PERIOD = 16 };
 
 /// The bits of a seek's outcome.
-enum { NT_SEEK_DONE = 1, NT_SEEK_ABSENT = 2, NT_SEEK_IN_SAMPLE = 4, NT_SEEK_HAD_HINT = 8 };
+enum { NT_SEEK_DONE = 1, NT_SEEK_ABSENT = 2, NT_SEEK_IN_SAMPLE = 4, NT_SEEK_HAD_HINT = 8, NT_SEEK_MET_TIE = 16 };
 
 /// The descent, compiled for one instruction set.
 struct nt_descent {
