@@ -57,11 +57,6 @@ import NeedletailBackend
     }
   }
 
-  func delete(_ table: String, in update: borrowing Update) throws -> Int {
-    guard let tree = try update.existingTree(table) else { return 0 }
-    return try withBounds { Int(clamping: try update.delete(lower: $0, upper: $1, in: tree)) }
-  }
-
   /// Omits `key`, and the keys that the scan would visit before it.
   private mutating func resume(after key: [UInt8]) {
     if reversed {
@@ -97,7 +92,7 @@ import NeedletailBackend
     }
   }
 
-  private func withBounds<R>(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer?) throws -> R) rethrows -> R {
+  func withBounds<R>(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer?) throws -> R) rethrows -> R {
     try lower.withUnsafeBytes { lower in
       try (upper ?? []).withUnsafeBytes { try body(lower, upper == nil ? nil : $0) }
     }

@@ -27,7 +27,7 @@ public struct TableError: Error, CustomStringConvertible {
   public let key: [UInt8]
   /// The cause, such as a `DecodingError`.
   public let underlying: any Error
-  /// The key type of a rejected `put`.
+  /// The key type of a rejected `put` or deletion.
   private var rejectedType: String?
 
   @usableFromInline init(_ kind: Kind, _ table: String, _ key: [UInt8], _ underlying: any Error) {
@@ -44,7 +44,7 @@ public struct TableError: Error, CustomStringConvertible {
     let problem =
       switch (kind, rejectedType) {
       case (_, let type?):
-        "cannot put a key of the type \(type), because stored keys such as \(quotedKey) have another type; declare the "
+        "cannot write with the key type \(type), because stored keys such as \(quotedKey) have another type; declare the "
           + "type that wrote the table, or migrate: rename the table and copy its rows back, or delete each row before you "
           + "put its replacement"
       case (.keyDecoding, _):

@@ -232,6 +232,24 @@ struct ScanTests {
     }
   }
 
+  @Test func aDeletionWithAnotherKeyTypeIsRejected() throws {
+    let (fixture, wide) = (try Fixture(), Table<Int64, Void>("t", values: .empty))
+    try fixture.database.update { for id in 1...Int64(20) { try $0.put(id, in: wide) } }
+    try fixture.database.update { update in
+      let errors = [
+        #expect(throws: TableError.self) {
+          try update.delete(in: Table<Int32, Void>("t", values: .empty), from: 0, to: 10)
+        },
+        #expect(throws: TableError.self) {
+          try update.delete(in: Table<Pair<Int32, Int8>, Void>("t", values: .empty), prefix: 0)
+        },
+      ]
+      #expect(errors.allSatisfy { $0?.kind == .keyDecoding })
+      let deleted = try update.delete(in: wide, from: 0, to: 10)
+      #expect(deleted == 9)
+    }
+  }
+
   @Test(arguments: seeds(4)) func aScanInAnUpdateFollowsItsEdits(seed: UInt64) throws {
     var random = SeededGenerator(seed)
     let (fixture, reversed) = (try Fixture(), seed % 4 < 2)

@@ -147,7 +147,7 @@ extension DatabaseError: CustomStringConvertible {
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"
     case .treeName(let name) where isTreeName(name):
-      "a tree named \(name.debugDescription) exists already: drop it first, or choose another name"
+      "a tree named \(name.debugDescription) exists already: choose another name"
     case .treeName(let name): "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
     case .noSuchTree(let name): "there is no tree named \"\(name)\""
     case .batchClosed: "the write batch was used outside its write call"

@@ -1,3 +1,4 @@
+// swift-format-ignore-file: AllPublicDeclarationsHaveDocumentation
 // A program for 0.6.0 that has conformed standard types to `TableKey`. It must compile, and find the rows that it stored
 // then. A conformance in the library would replace these, and none of their encodings is that of the library's wrapper.
 
