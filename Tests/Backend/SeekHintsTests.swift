@@ -15,7 +15,8 @@ private func wrongSeeks(_ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTr
     guard 1...view.source.keyMax ~= probe.count else { return false }
     let outcome = entries[probe] == nil ? NT_SEEK_ABSENT : 0
     var (index, direction) = (Int(try view.rank(probe)), random.pick([-1, 1]))
-    // The policy would soon stop the use of hints that are new or wrong.
+    // The policy would soon stop the use of hints that are new or wrong, or whose entries are small.
+    view.finger?.pointee.seeks.policy.note(0, hasSmallEntries: false, treeEntries: 0)
     _ = view.finger?.pointee.seeks.policy.note(NT_SEEK_IN_SAMPLE | NT_SEEK_HAD_HINT | outcome)
     var hinted = view.cursor()
     var checked = view.cursor()
