@@ -46,37 +46,19 @@ package final class Applier {
     package var physicalRevision: UInt64?
   }
 
-  /// Whether the last commit contained a compaction.
-  @exclusivity(unchecked) package private(set) var hasCompacted = false
-  /// Whether the last commit contained an alarm command.
-  @exclusivity(unchecked) package private(set) var hasChangedAlarms = false
-  /// The last write of the last commit that needed space. 0 if there is none, or if an alarm command followed it.
-  @exclusivity(unchecked) package private(set) var growthIndex: UInt64 = 0
   /// The members as of the last commit.
   @exclusivity(unchecked) package private(set) var members: MemberTable
   /// The members before the current commit. Set only if the commit contains a command that concerns them.
   @exclusivity(unchecked) private var membersBefore: MemberTable?
-  @exclusivity(unchecked) package private(set) var hasChangedMembers = false
-  /// The membership entries of the last commit, in log order, for Raft. `change` is nil if the entry was rejected.
-  @exclusivity(unchecked) package private(set) var memberChanges: [(index: UInt64, change: ConfigChange?)] = []
   /// Users and roles as of the last commit. Loaded on first use.
   @exclusivity(unchecked) private var knownUsers: UserTable?
   /// The permission cache that authorizes each command. Nil while authentication is disabled.
   @exclusivity(unchecked) private var rights: PermissionCache?
   /// Users and roles before the current commit. Set only if the commit has changed them.
   @exclusivity(unchecked) private var usersBefore: UserTable?
-  @exclusivity(unchecked) package private(set) var hasChangedUsers = false
-  /// The logins of the last commit.
-  @exclusivity(unchecked) package private(set) var logins: [Login] = []
   /// Receives changed users and roles before their commit is published, so new data is never read under old
   /// permissions.
   package var publishUsers: (UserTable) -> Void = { _ in }
-  /// The lease changes of the last commit.
-  @exclusivity(unchecked) package private(set) var leaseEvents: [LeaseEvent] = []
-  /// The last commit's changes to keys of the v2 API.
-  package var v2Events: [V2Event] { writer.v2Events }
-  /// The store's revision before and after the last commit.
-  @exclusivity(unchecked) package private(set) var revisions: (after: UInt64, through: UInt64) = (0, 0)
   /// Captures each commit's changes while there are watchers.
   package var capture: EventCapture? {
     get { writer.capture }
@@ -84,12 +66,6 @@ package final class Applier {
   }
 
   package var isCapturing: Bool { writer.isCapturing }
-
-  /// Which kinds of changes the last commit made, besides those to v3 keys. It is not inlined, because inlined code in
-  /// another module would check exclusivity at each field access.
-  @inline(never) package func changes() -> (compaction: Bool, members: Bool, users: Bool, v2: Bool) {
-    (hasCompacted, !memberChanges.isEmpty, hasChangedUsers, writer.hasV2Events)
-  }
 
   /// Replaces the member table outside the log. The caller has already written `table` to the database.
   package func replace(_ table: MemberTable) { members = table }
@@ -105,61 +81,60 @@ package final class Applier {
   /// Applies the list's entries in order in one commit, and publishes it. Throws only fatal errors and
   /// `DatabaseError.noSpace`, which may be temporary. After an error, no entry of the list is applied.
   ///
-  /// Stops once the responses reach `responseBytesMax` bytes, because all are held until the commit is published. Returns the
-  /// number of entries applied, which is at least one. `also` edits the caller's own trees in the same commit.
+  /// Applies at least one entry, and stops once the responses reach `responseBytesMax` bytes, because all are held until
+  /// the commit is published. `also` edits the caller's own trees in the same commit.
   @discardableResult
   package func commit(
     _ list: ProposalList, responseBytesMax: Int = .max, also: ((WriteBatch) throws(DatabaseError) -> Void)? = nil
-  ) throws(MVCCError) -> Int {
+  ) throws(MVCCError) -> AppliedCommit {
     if responses.capacity > StoreWriter.keptBytes { responses.free() } else { responses.removeAll() }
     replies.removeAll(keepingCapacity: true)
     outcomes.removeAll(keepingCapacity: true)
-    hasCompacted = false
-    (hasChangedAlarms, growthIndex) = (false, 0)
-    if !leaseEvents.isEmpty { leaseEvents = [] }
-    if !logins.isEmpty { logins = [] }
-    if !memberChanges.isEmpty { memberChanges = [] }
     failedIndex = 0
-    var (count, byteCount) = (0, 0)
+    var result = AppliedCommit()
+    var byteCount = 0
     if case .none = knownUsers { _ = try users() }
     var isPublished = false
     defer { endCommit(isPublished: isPublished) }
     do {
       try store.database.write { batch in
         try writer.begin(batch)
-        revisions.after = batch.word(StoreWord.revision)
+        result.revisions.after = batch.word(StoreWord.revision)
         var next = list.first
         var last: (index: UInt64, term: UInt64) = (0, 0)
-        (count, byteCount) = (0, 0)
-        var requested = 0
+        var (count, requested) = (0, 0)
         while let entry = next, count == 0 || responses.count < responseBytesMax {
           if _slowPath(batch.isCold), count >= requested { requested = count + request(from: entry, batch) }
           if count >= requested, count % Applier.expectedMax == 0, entry.pointee.next != nil {
             expect(from: entry, batch)
           }
-          if !mutant(.refusalEndsCommit) || !wasRejected { try apply(entry, batch) }
+          if !mutant(.refusalEndsCommit) || !wasRejected { try apply(entry, batch, &result) }
           try batch.spillIfNeeded()
           last = (entry.pointee.index, entry.pointee.term)
           count += 1
           byteCount += entry.pointee.byteCount
           next = entry.pointee.next
         }
-        hasChangedMembers = false
+        result.count = count
         if let membersBefore, members != membersBefore {
-          hasChangedMembers = true
+          result.addConsequences().hasChangedMembers = true
           try members.save(batch, replacing: membersBefore)
         }
         try also?(batch)
-        if case .some = usersBefore, let knownUsers { publishUsers(knownUsers) }
+        if case .some = usersBefore, let knownUsers {
+          result.addConsequences().hasChangedUsers = true
+          publishUsers(knownUsers)
+        }
         if list.count > 0 { writer.finish(batch, appliedIndex: last.index, appliedTerm: last.term) }
       }
     } catch {
       throw MVCCError(error, context: "applying")
     }
     isPublished = true
-    revisions.through = writer.totals().revision
+    result.revisions.through = writer.totals().revision
+    if writer.hasV2Events { result.addConsequences().v2Events = writer.v2Events }
     appliedBytes += byteCount
-    return count
+    return result
   }
 
   /// Adds the last commit to the metrics. Commands are not timed individually: each gets an equal share of `took_ns`.
@@ -177,7 +152,6 @@ package final class Applier {
 
   private func endCommit(isPublished: Bool) {
     if case .some = membersBefore, let before = membersBefore.take(), !isPublished { members = before }
-    hasChangedUsers = isPublished && usersBefore != nil
     guard let usersBefore else { return }
     if !isPublished { know(usersBefore) }
     self.usersBefore = nil
@@ -189,10 +163,8 @@ package final class Applier {
     var isPublished = false
     defer { if !isPublished { publishUsers(before) } }
     let (newMembers, newUsers) = try store.database.write { batch in
-      let after = batch.word(StoreWord.revision)
       let members = try copy.write(to: batch, of: store, diskID: diskID)
       let users = try UserTable(try batch.tree(named: UserTable.treeName).map(batch.view))
-      revisions = (after, batch.word(StoreWord.revision))
       store.pageCounts.willInstall(appliedIndex: batch.word(StoreWord.appliedIndex))
       publishUsers(users)
       return (members, users)
@@ -205,21 +177,22 @@ package final class Applier {
 
   /// Replaces a replica's store with a base copy, in one commit. If it throws, nothing has changed.
   package func install(baseCopyAt base: UInt64, nextPage: () throws -> [UInt8]?) throws {
-    revisions = try store.database.write { batch in
-      let after = batch.word(StoreWord.revision)
+    try store.database.write { batch in
       try writer.installBaseCopy(batch, at: base, nextPage: nextPage)
       store.pageCounts.willInstall(appliedIndex: base)
-      return (after, base)
     }
     divergence = nil
     writer.restartRemoval()
   }
 
-  @inline(never)
-  private func replicate(_ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) throws(MVCCError) {
+  @inline(never) private func replicate(
+    _ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch, _ result: inout AppliedCommit
+  ) throws(MVCCError) {
     do {
       if let divergence { throw divergence }
-      if try ReplicaEntry.apply(entry.bytes, writer, batch) == .compaction { hasCompacted = true }
+      if try ReplicaEntry.apply(entry.bytes, writer, batch) == .compaction {
+        result.addConsequences().hasCompacted = true
+      }
     } catch {
       divergence = error as? Divergence
       throw MVCCError(error, context: "applying the upstream's events")
@@ -239,6 +212,8 @@ package final class Applier {
   package func applied() throws(MVCCError) -> EntryID {
     try reading { EntryID(term: $0.word(StoreWord.appliedTerm), index: $0.word(StoreWord.appliedIndex)) }
   }
+
+  func revision() throws(MVCCError) -> UInt64 { try reading { $0.word(StoreWord.revision) } }
 
   /// Reads every lease.
   package func summary() throws(MVCCError) -> StoreSummary {
@@ -298,10 +273,12 @@ package final class Applier {
 
   private var wasRejected: Bool { replies.last.map { $0.status != 0 } ?? false }
 
-  private func apply(_ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch) throws(MVCCError) {
+  private func apply(
+    _ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch, _ result: inout AppliedCommit
+  ) throws(MVCCError) {
     // An empty entry is a no-op.
     guard entry.pointee.byteCount > 0 else { return }
-    if _slowPath(isReplica) { return try replicate(entry, batch) }
+    if _slowPath(isReplica) { return try replicate(entry, batch, &result) }
     let mark = responses.count
     var status: UInt32 = 0
     var physicalRevision: UInt64?
@@ -311,13 +288,19 @@ package final class Applier {
       writer.setNextCommand(needsResponse: entry.pointee.reply != nil)
       if mutant(.quotaWhenApplied), command.tag == .put, bytesInUse > 20_000 { throw .noSpace }
       if rights != nil { try authorize(command, batch) }
-      if command.tag.concernsMembers { return changeMembers(command, entry) }
-      if command.tag.concernsUsers { return try changeUsers(command, entry, batch) }
-      if command.tag == .alarm || command.tag == .noSpace { (hasChangedAlarms, growthIndex) = (true, 0) }
+      if command.tag.concernsMembers { return changeMembers(command, entry, &result) }
+      if command.tag.concernsUsers { return try changeUsers(command, entry, batch, &result) }
+      if command.tag == .alarm || command.tag == .noSpace {
+        result.addConsequences().hasChangedAlarms = true
+        result.growthIndex = 0
+      }
       try command.apply(writer, batch, term: entry.pointee.term, into: &responses)
       physicalRevision = command.physicalRevision
-      if command.tag == .compact { hasCompacted = true }
-      if command.tag.rawValue >= CommandTag.leaseGrant.rawValue { leaseEvents += try command.leaseEvents() }
+      if command.tag == .compact { result.addConsequences().hasCompacted = true }
+      if command.tag.rawValue >= CommandTag.leaseGrant.rawValue {
+        let events = try command.leaseEvents()
+        if !events.isEmpty { result.addConsequences().leaseEvents += events }
+      }
     } catch {
       guard !error.isFatal else {
         failedIndex = entry.pointee.index
@@ -329,7 +312,7 @@ package final class Applier {
       responses.append(error.message)
       status = error.code
     }
-    if writer.takeGrowth() { growthIndex = entry.pointee.index }
+    if writer.takeGrowth() { result.growthIndex = entry.pointee.index }
     reply(to: entry, status, from: mark, physicalRevision)
   }
 
@@ -345,7 +328,8 @@ package final class Applier {
   }
 
   /// Changes the table in memory. `commit` then saves all its rows, which is acceptable because they rarely change.
-  private func changeMembers(_ command: Command, _ entry: UnsafeMutablePointer<Proposal>) {
+  private func changeMembers(_ command: Command, _ entry: UnsafeMutablePointer<Proposal>, _ result: inout AppliedCommit)
+  {
     let mark = responses.count
     membersBefore = membersBefore ?? members
     guard command.tag != .memberAttributes else {
@@ -361,10 +345,10 @@ package final class Applier {
       var changed = members
       try changed.apply(change)
       members = changed
-      memberChanges.append((entry.pointee.index, change))
+      result.addConsequences().memberChanges.append((entry.pointee.index, change))
       respond(change, term: entry.pointee.term)
     } catch {
-      memberChanges.append((entry.pointee.index, nil))
+      result.addConsequences().memberChanges.append((entry.pointee.index, nil))
       responses.append(error.message)
       status = error.code.rawValue
     }
@@ -372,7 +356,7 @@ package final class Applier {
   }
 
   private func changeUsers(
-    _ command: Command, _ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch
+    _ command: Command, _ entry: UnsafeMutablePointer<Proposal>, _ batch: WriteBatch, _ result: inout AppliedCommit
   ) throws(MVCCError) {
     let mark = responses.count
     guard var changed = knownUsers else { return }
@@ -380,7 +364,8 @@ package final class Applier {
     do throws(StatusError) {
       if command.tag == .authenticate {
         let login = try? LoginRecord(command.request)
-        logins.append(try changed.logIn(login ?? LoginRecord()))
+        let accepted = try changed.logIn(login ?? LoginRecord())
+        result.addConsequences().logins.append(accepted)
       } else {
         rows = try changed.apply(command)
       }

@@ -19,10 +19,7 @@ extension ApplyThread {
       let isReplaced = try replaceStore(by: path)
       if isReplaced {
         removalFailure = nil
-        try publisher.publishInstall()
-        feed.permissionsChanged()
-        let revision = applier.revisions.through
-        if isReplica { feed.installedBaseCopy(at: revision) } else { feed.skipped(through: revision) }
+        try runner.publishInstall()
         v2?.skipped()
         guard try makeDurable() else { return false }
       }

@@ -84,7 +84,7 @@ extension ConsensusThread: MemberHost {
 
   func perform(_ effect: StorageEffect) {
     switch effect {
-    case .apply(let list, let mayBlock): if mayBlock { apply.applyInline(list) } else { apply.hand(list) }
+    case .apply(let list, let mayBlock): apply.apply(list, mayBlock: mayBlock)
     case .checkpoint: apply.checkpoints.ask()
     case .writeChunk(let transfer, let chunk): files.post(.write(transfer, chunk))
     case .verify(let transfer): files.post(.verify(transfer))

@@ -2,6 +2,7 @@
 
 import NeedletailMember
 import NeedletailMessages
+import NeedletailServices
 import TestSupport
 import Testing
 
@@ -80,13 +81,11 @@ struct LockTests {
     process.isApplying = true
     try cluster.unlock(lease: Script.holder, at: voter)
     try cluster.advance(milliseconds: 50)
-    let count = process.unapplied.count
+    var limits = ApplyRunner.Limits()
+    limits.entries = process.apply.waiting.count
     try cluster.send(SimulatedRequest(ClusterCommand(id: 99, kind: .revoke(lease: Script.client))), to: voter)
     try cluster.advance(until: { !script.hasKey(Script.client) })
-    let later = Array(process.unapplied[count...])
-    process.unapplied.removeLast(later.count)
-    try cluster.guarded(voter) { while !$0.unapplied.isEmpty { _ = try cluster.applyNext(voter, $0) } }
-    process.unapplied = later
+    try cluster.guarded(voter) { _ = try cluster.applyNext(voter, $0, within: limits) }
     try cluster.advance(milliseconds: 50)
     #expect(waiter.request.ending == nil)
     process.isApplying = false

@@ -28,14 +28,15 @@ private final class Replay {
   deinit { database.close() }
 
   /// Applies entries, in their log encoding, in one commit.
-  func apply(_ entries: [Bytes]) throws {
+  @discardableResult
+  func apply(_ entries: [Bytes]) throws -> AppliedCommit {
     var list = ProposalList()
     defer { list.freeAll() }
     for entry in entries {
       index += 1
       list.append(try #require(entry.withUnsafeBytes { Proposal.make(index: index, term: 1, $0) }))
     }
-    try applier.commit(list)
+    return try applier.commit(list)
   }
 
   func apply(_ rules: UInt8, _ tag: CommandTag, _ request: Bytes) throws {
@@ -65,8 +66,8 @@ private final class Replay {
     /// The position, from 1, of the commit's entry that counts. 0 if none does.
     func growth(_ commands: (CommandTag, Bytes)...) throws -> UInt64 {
       let before = try replay.appliedIndex
-      try replay.apply(commands.map { [CommandRules.newest.rawValue, $0.0.rawValue] + $0.1 })
-      return replay.applier.growthIndex == 0 ? 0 : replay.applier.growthIndex - before
+      let index = try replay.apply(commands.map { [CommandRules.newest.rawValue, $0.0.rawValue] + $0.1 }).growthIndex
+      return index == 0 ? 0 : index - before
     }
     func v2(_ action: V2Command.Action) -> (CommandTag, Bytes) {
       (.v2, V2Command(action, V2Path(cleaning: Bytes("/a".utf8)), now_ns: 1).encoded())
@@ -148,7 +149,7 @@ private final class Replay {
       list.append(entry)
     }
     for (count, last) in [(3, UInt64(4)), (3, 7), (1, 8)] {
-      #expect(try replay.applier.commit(list, responseBytesMax: 2_500) == count)
+      #expect(try replay.applier.commit(list, responseBytesMax: 2_500).count == count)
       var rest = list.removeAll(after: count)
       #expect(try list.count == count && list.lastIndex == last && replay.appliedIndex == last)
       var answered = 0

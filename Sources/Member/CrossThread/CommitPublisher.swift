@@ -1,5 +1,4 @@
-// The order in which the results of a commit or an install are published. The apply thread and the simulator both use
-// it.
+// The order in which the results of a commit or an install are published.
 //
 // Permissions are published before the data that they protect. Everything else follows the data, and precedes the responses: a
 // client that has a response sees its effect everywhere.
@@ -21,30 +20,35 @@ package final class CommitPublisher {
     applier.publishUsers = { [status] in status.users.show($0) }
   }
 
-  /// `part` holds the entries that the applier has just committed.
-  package func publish(_ part: ProposalList) throws(MVCCError) {
-    var report = ApplyReport(index: part.lastIndex, term: part.lastTerm, revision: applier.revisions.through)
+  /// `part` holds the entries of the commit.
+  package func publish(_ commit: AppliedCommit, of part: ProposalList) throws(MVCCError) {
+    var report = ApplyReport(index: part.lastIndex, term: part.lastTerm, revision: commit.revisions.through)
     status.appliedTerms.record(report.term, since: report.revision)
-    // Publish tokens and members first: a read that has waited for this entry may need them.
-    if !applier.logins.isEmpty { status.tokens.add(applier.logins) }
-    if applier.hasChangedMembers || !applier.memberChanges.isEmpty {
-      status.members.show(applier.members)
-      report.changes.append(.members(applier.members, changes: applier.memberChanges.compactMap(\.change)))
-    }
-    if applier.hasCompacted { status.isRemoving.store(true, ordering: .releasing) }
+    if let consequences = commit.consequences { publishBeforeIndex(consequences, &report) }
     status.applied.store(part.lastIndex, ordering: .releasing)
     status.addPending(count: -part.count, bytes: -part.byteCount)
-    if applier.hasChangedAlarms { try publishAlarms() }
-    excess.committed(growthIndex: applier.growthIndex, hasChangedAlarms: applier.hasChangedAlarms)
+    let hasChangedAlarms = commit.consequences?.hasChangedAlarms ?? false
+    if hasChangedAlarms { try publishAlarms() }
+    excess.committed(growthIndex: commit.growthIndex, hasChangedAlarms: hasChangedAlarms)
     publishUsage(releasing: part.claims)
-    if !applier.leaseEvents.isEmpty { report.changes.append(.leases(applier.leaseEvents)) }
-    if applier.hasChangedUsers {
+    if inbox.reports.post(report) { inbox.wake() }
+  }
+
+  /// A read that has waited for the commit's index may need its tokens and members.
+  @inline(never) private func publishBeforeIndex(_ commit: AppliedCommit.Consequences, _ report: inout ApplyReport) {
+    if !commit.logins.isEmpty { status.tokens.add(commit.logins) }
+    if commit.hasChangedMembers || !commit.memberChanges.isEmpty {
+      status.members.show(applier.members)
+      report.changes.append(.members(applier.members, changes: commit.memberChanges.compactMap(\.change)))
+    }
+    if commit.hasCompacted { status.isRemoving.store(true, ordering: .releasing) }
+    if !commit.leaseEvents.isEmpty { report.changes.append(.leases(commit.leaseEvents)) }
+    if commit.hasChangedUsers {
       let table = status.users.table
       report.changes.append(.auth(isEnabled: table.isEnabled))
       let (isEnabled, revision) = ("\(table.isEnabled)", table.revision)
       log(LogRecord(.info, "users or roles have changed", ["auth-enabled": isEnabled, "auth-revision": revision]))
     }
-    if inbox.reports.post(report) { inbox.wake() }
   }
 
   /// Call after each step of removal, and when a removal is abandoned.
@@ -104,11 +108,11 @@ package final class CommitPublisher {
     try applier.install(copy)
   }
 
-  /// Call after a successful `install`.
-  package func publishInstall() throws(MVCCError) {
-    let applied = try applier.applied()
+  /// Call after a successful `install`. Returns the store's revision.
+  package func publishInstall() throws(MVCCError) -> UInt64 {
+    let (applied, revision) = (try applier.applied(), try applier.revision())
     let index = applied.index
-    status.appliedTerms.record(applied.term, since: applier.revisions.through)
+    status.appliedTerms.record(applied.term, since: revision)
     status.members.show(applier.members)
     status.committed.store(index, ordering: .releasing)
     status.applied.store(index, ordering: .releasing)
@@ -116,8 +120,8 @@ package final class CommitPublisher {
     try publishAlarms()
     excess.installed()
     publishUsage()
-    guard status.replica == nil else { return }
-    log(LogRecord(.info, "applied snapshot", ["index": index, "revision": applier.revisions.through]))
+    if status.replica == nil { log(LogRecord(.info, "applied snapshot", ["index": index, "revision": revision])) }
+    return revision
   }
 
   /// Reports the end of the install to the core. If the store was replaced, it must be durable by now, because the log

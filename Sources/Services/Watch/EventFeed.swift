@@ -38,7 +38,7 @@ package final class EventFeed: Sendable {
   // MARK: The apply thread
 
   /// Call before a commit. Enables or disables the capture of its changes.
-  package func prepare(_ applier: Applier) {
+  func prepare(_ applier: Applier) {
     guard isOn.load(ordering: .relaxed) else {
       guard applier.isCapturing else { return }
       applier.capture?.free()
@@ -53,8 +53,8 @@ package final class EventFeed: Sendable {
   }
 
   /// Call after the commit is published.
-  package func published(_ applier: Applier) {
-    let (after, through) = applier.revisions
+  func published(_ commit: AppliedCommit, _ applier: Applier) {
+    let (after, through) = commit.revisions
     guard through > after else { return }
     guard applier.isCapturing else {
       atomicMemoryFence(ordering: .sequentiallyConsistent)
@@ -73,13 +73,13 @@ package final class EventFeed: Sendable {
   }
 
   /// Reports that the store was replaced by one at this revision. Watchers read the missed changes from its history.
-  package func skipped(through revision: UInt64) {
+  func skipped(through revision: UInt64) {
     atomicMemoryFence(ordering: .sequentiallyConsistent)
     if isOn.load(ordering: .relaxed) { post(.gap(through: revision)) }
   }
 
   /// Reports a replica's base copy. It ends all watches, because it may replace their history at an equal revision.
-  package func installedBaseCopy(at revision: UInt64) { post(.baseCopy(at: revision)) }
+  func installedBaseCopy(at revision: UInt64) { post(.baseCopy(at: revision)) }
 
   /// Reports that a commit changed permissions. Call before `published`.
   package func permissionsChanged() { post(.rights) }

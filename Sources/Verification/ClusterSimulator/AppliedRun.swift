@@ -4,6 +4,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
+import NeedletailServices
 
 struct AppliedRun {
   /// The kind of an entry, for the oracles.
@@ -34,32 +35,56 @@ struct AppliedRun {
 
   struct Outcome {
     let entry: Entry
-    /// Nil if no client waits for it at this member.
-    let reply: ReplyAddress?
     let status: UInt32
     let body: [UInt8]
   }
 
+  let commit: AppliedCommit
   let entries: [Entry]
   private(set) var outcomes: [Outcome] = []
-  /// The last entry that has changed the membership.
-  let changeIndex: UInt64?
   let members: MemberTable
+  /// For each entry, the client that waits for it at this member.
+  private let clients: [ReplyAddress?]
 
+  /// The last entry that has changed the membership.
+  var changeIndex: UInt64? { commit.consequences?.memberChanges.last { $0.change != nil }?.index }
+
+  /// For a replay.
   init(_ list: ProposalList, _ applier: Applier) throws(MVCCError) {
+    let clients = Self.requestAllResponses(list)
+    defer { for (proposal, client) in zip(list, clients) { proposal.pointee.reply = client } }
+    self.init(try applier.commit(list), of: list, applier, clients: clients)
+  }
+
+  /// Nil if the disk is full.
+  init?(_ runner: ApplyRunner, within limits: ApplyRunner.Limits, on host: some ApplyHost) throws(MVCCError) {
+    let clients = Self.requestAllResponses(runner.waiting)
+    defer {
+      for (proposal, client) in zip(Array(runner.part) + Array(runner.waiting), clients) {
+        proposal.pointee.reply = client
+      }
+    }
+    guard case .committed(let commit) = try runner.commit(within: limits, on: host) else { return nil }
+    self.init(commit, of: runner.part, runner.applier, clients: clients)
+  }
+
+  private init(_ commit: AppliedCommit, of list: ProposalList, _ applier: Applier, clients: [ReplyAddress?]) {
+    (self.commit, self.clients, members) = (commit, clients, applier.members)
     entries = list.map { Entry(term: $0.pointee.term, index: $0.pointee.index, bytes: $0.bytes) }
-    let replies = list.map(\.pointee.reply)
-    for (place, proposal) in list.enumerated() { proposal.pointee.reply = ReplyAddress(request: place) }
-    defer { for (proposal, reply) in zip(list, replies) { proposal.pointee.reply = reply } }
-    applier.capture?.removeAll()
-    try applier.commit(list)
-    (changeIndex, members) = (applier.memberChanges.last { $0.change != nil }?.index, applier.members)
     applier.forEachResponse { response in
-      let place = Int(response.address.stream)
-      outcomes.append(
-        Outcome(entry: entries[place], reply: replies[place], status: response.status, body: [UInt8](response.body)))
+      let entry = entries[Int(response.address.stream)]
+      outcomes.append(Outcome(entry: entry, status: response.status, body: [UInt8](response.body)))
     }
   }
+
+  /// Gives each entry its position as a reply address, and returns the previous addresses.
+  private static func requestAllResponses(_ list: ProposalList) -> [ReplyAddress?] {
+    let clients = list.map(\.pointee.reply)
+    for (place, proposal) in list.enumerated() { proposal.pointee.reply = ReplyAddress(request: place) }
+    return clients
+  }
+
+  func client(of response: Applier.Response) -> ReplyAddress? { clients[Int(response.address.stream)] }
 }
 
 extension ReplyAddress {

@@ -15,7 +15,7 @@ package struct FaultCounts: Sendable, Equatable {
       watchCompacted,
       quotaReached, quotaPassed
     case aimedFault, isolation, freeze, suspension, diskStall, leaseReplaced, leaseCheckpoint, checkpointUndone
-    case lockWon, lockCancelled, lockCleanup
+    case lockWon, lockCancelled, lockCleanup, appliedInline
 
     package var name: String {
       switch self {
@@ -65,6 +65,7 @@ package struct FaultCounts: Sendable, Equatable {
       case .overlappingWrite: "overlapping writes"
       case .quotaReached: "quotas reached"
       case .quotaPassed: "alarms after applied writes"
+      case .appliedInline: "commits on the consensus thread"
       case .heal: "healings"
       case .crashBetweenEffects: "crashes between effects"
       case .gracefulStop: "graceful stops"

@@ -22,64 +22,68 @@ extension SimulatedCluster {
 
   func runApplyThread(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
     process.isApplying = false
-    if !process.unapplied.isEmpty {
+    if !process.apply.waiting.isEmpty {
       _ = try applyNext(member, process)
     } else if process.transfers.isInstalling {
       try install(member, process)
     }
-    guard member.process === process, !process.unapplied.isEmpty || process.transfers.isInstalling else { return }
+    guard member.process === process, !process.apply.waiting.isEmpty || process.transfers.isInstalling else { return }
     applySoon(member, process)
   }
 
-  /// Applies some of the waiting lists in one commit. Returns false if the disk is full.
-  func applyNext(_ member: SimulatedMember, _ process: SimulatedProcess) throws -> Bool {
-    while process.unapplied.count > 1, random.chance(perMille: 800) {
-      process.unapplied[0].append(process.unapplied.remove(at: 1))
+  /// Takes the entries of `StorageEffect.apply`.
+  func hand(_ list: ProposalList, mayBlock: Bool, _ member: SimulatedMember, _ process: SimulatedProcess) {
+    process.appliesInline = ApplyRunner.appliesInline(list, mayBlock: mayBlock) {
+      !process.isApplying && !process.transfers.isInstalling && !process.status.isRemoving.load(ordering: .relaxed)
     }
-    let (applier, before) = (process.publisher.applier, process.tree.applied.index)
-    process.hub.feed.prepare(applier)
+    process.apply.add(list)
+    if !process.appliesInline { applySoon(member, process) }
+  }
+
+  func applyInline(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
+    faults[.appliedInline] += 1
+    _ = try applyNext(member, process, within: ApplyRunner.Limits())
+    if !process.apply.waiting.isEmpty { applySoon(member, process) }
+  }
+
+  /// Applies some of the waiting entries in one commit. Returns false if the disk is full.
+  func applyNext(_ member: SimulatedMember, _ process: SimulatedProcess, within limits: ApplyRunner.Limits? = nil)
+    throws
+    -> Bool
+  {
+    let (host, before) = (
+      SimulatedApplyHost(cluster: self, member: member, process: process), process.tree.applied.index
+    )
     try noteWaitingLocks(process)
-    let run: AppliedRun
-    do { run = try AppliedRun(process.unapplied[0], applier) } catch {
-      guard case .storage(.noSpace) = error else { throw error }
-      if !process.status.isApplyStalled.exchange(true, ordering: .relaxed) { checkpointSoon(member, process) }
-      let timeout = RequestTimeout(process.status, sink: process.signals)
-      for list in process.unapplied { timeout.rejectExpired(in: list, now_ns: process.signals.now_ns) }
+    guard let run = try AppliedRun(process.apply, within: limits ?? chooseLimits(process), on: host) else {
+      RequestTimeout(process.status, sink: process.signals)
+        .rejectExpired(in: process.apply.waiting, now_ns: process.signals.now_ns)
       return false
     }
-    process.status.isApplyStalled.store(false, ordering: .relaxed)
-    var list = process.unapplied.removeFirst()
-    defer { list.freeAll() }
     guard run.entries.first?.index == before + 1 else {
       throw Violation("\(member) applies \(run.entries.first?.index ?? 0) after \(before)")
     }
     try validate(run, member)
-    try process.publisher.publish(list)
-    publishToWatchers(member, process)
-    if process.recipes != nil { wakeRecipes(member, process) }
-    for outcome in run.outcomes {
-      if let reply = outcome.reply { process.signals.responses.append((reply, outcome.status, outcome.body)) }
-    }
-    if run.changeIndex != nil || list.lastIndex > process.status.checkpointed.load(ordering: .relaxed) + 60 {
+    try process.apply.finish(
+      run.commit, on: SimulatedApplyHost(cluster: self, member: member, process: process, run: run))
+    if process.tree.applied.index > process.status.checkpointed.load(ordering: .relaxed) + 60 {
       checkpointSoon(member, process)
     }
-    if random.chance(perMille: 200) { try removeCompacted(rowsMax: 1 + random.below(20), process) }
+    if random.chance(perMille: 200) { _ = try process.apply.removeCompacted(rowsMax: 1 + random.below(20)) }
     try checkQuota(member, process)
     // Injected corruption is for the member to find.
     if !member.isTreeDamaged { try process.tree.check() }
     return true
   }
 
-  /// False if the disk is full.
-  @discardableResult
-  private func removeCompacted(rowsMax: Int, _ process: SimulatedProcess) throws -> Bool {
-    let publisher = process.publisher
-    do { publisher.publishRemoval(isFinished: try !publisher.applier.removeCompacted(rowsMax: rowsMax)) } catch {
-      guard case .storage(.noSpace) = error else { throw error }
-      publisher.requestSpace()
-      return false
-    }
-    return true
+  /// The server's limits are too large to be reached here.
+  private func chooseLimits(_ process: SimulatedProcess) -> ApplyRunner.Limits {
+    var limits = ApplyRunner.Limits()
+    guard random.chance(perMille: 200) else { return limits }
+    limits.entries = 1 + random.below(process.apply.waiting.count)
+    limits.commandBytes = 100 << random.below(10)
+    limits.responseBytes = 100 << random.below(10)
+    return limits
   }
 
   // MARK: Checkpoints
@@ -185,11 +189,13 @@ extension SimulatedCluster {
   /// Checks that the store exceeds the largest quota by at most `quotaSlack`. Deletions and the clients of other
   /// members can add only a little to a full store.
   private func checkQuota(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
-    let applier = process.publisher.applier
+    let applier = process.apply.applier
     guard let quota = UInt64(exactly: profile.quotaBytes), applier.bytesInUse > quota + Self.quotaSlack else { return }
     // Remove compacted rows and check again. Other members may have removed them sooner, and accepted writes with the
     // freed quota.
-    guard try removeCompacted(rowsMax: 1 << 20, process), applier.bytesInUse > quota + Self.quotaSlack else { return }
+    guard try process.apply.removeCompacted(rowsMax: 1 << 20), applier.bytesInUse > quota + Self.quotaSlack else {
+      return
+    }
     throw Violation("\(member) has \(applier.bytesInUse) bytes in use, with a quota of \(quota)")
   }
 
@@ -197,5 +203,25 @@ extension SimulatedCluster {
   private func mayHold(_ id: NodeID, _ entry: Entry) -> Bool {
     guard let entries = member(id).process?.node.entries, !member(id).isLogDamaged else { return true }
     return entry.index < entries.firstIndex || (try? entries.term(at: entry.index)) == entry.term
+  }
+}
+
+private struct SimulatedApplyHost: ApplyHost {
+  let cluster: SimulatedCluster
+  let member: SimulatedMember
+  let process: SimulatedProcess
+  var run: AppliedRun?
+
+  func requestCheckpoint() { cluster.checkpointSoon(member, process) }
+
+  func didPublish(_ commit: AppliedCommit) { cluster.requestProgress(at: member, process) }
+
+  func respond(_ responses: [Applier.Response], after commit: AppliedCommit) {
+    if cluster.random.chance(perMille: 700) { process.hub.takeTurn() }
+    if process.recipes != nil { cluster.wakeRecipes(member, process) }
+    for response in responses {
+      guard let client = run?.client(of: response) else { continue }
+      process.signals.reply(to: client, status: response.status, body: response.body)
+    }
   }
 }

@@ -120,7 +120,7 @@ extension SimulatedCluster {
     if recovered.opened.report.torn != nil { faults[.tornTail] += 1 }
     noteDiscardedLog(member, recovered)
     note("\(member) starts as \(String(member.id, radix: 16)) at \(tree.applied), \(process.status.state)")
-    if !process.unapplied.isEmpty { applySoon(member, process) }
+    if !process.apply.waiting.isEmpty { applySoon(member, process) }
     if process.state == .rescuing { disturbLog(ofRescuing: member) }
     if !member.survivors.isEmpty { superviseWiped(member) }
   }
@@ -208,7 +208,7 @@ extension SimulatedCluster {
       stop(member, powerCut: random.chance(perMille: 300))
     case .stopped:
       process.inbox.rejectRest(process.signals, process.quota)
-      while !process.unapplied.isEmpty, try applyNext(member, process) {}
+      while !process.apply.waiting.isEmpty, try applyNext(member, process) {}
       try checkpoint(member, process)
       try deliverResponses(member, process)
       faults[.gracefulStop] += 1

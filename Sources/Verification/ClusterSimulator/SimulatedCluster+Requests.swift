@@ -178,7 +178,7 @@ extension SimulatedCluster {
   func checkResponded(_ request: SimulatedRequest, _ process: SimulatedProcess) throws {
     guard request.ending == nil, let member = request.member else { return }
     let isBusy =
-      !process.unapplied.isEmpty || process.turnAt_ns < now_ns + 200_000 && process.signals.isWoken
+      !process.apply.waiting.isEmpty || process.turnAt_ns < now_ns + 200_000 && process.signals.isWoken
       || !process.work.isEmpty
     guard process.signals.now_ns > request.deadline_ns + 80_000_000, !isBusy else {
       return schedule(.checkResponded(request), member, after: 50_000_000)

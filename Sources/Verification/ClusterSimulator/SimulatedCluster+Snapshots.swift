@@ -108,21 +108,19 @@ extension SimulatedCluster {
       }
     }
     (process.transfers.isInstalling, process.transfers.isReplaced) = (false, false)
-    try process.publisher.finishInstall()
+    try process.apply.publisher.finishInstall()
   }
 
   private func replaceStore(with image: StoreImage, _ member: SimulatedMember, _ process: SimulatedProcess) throws {
     let (index, copy) = try image.read()
-    do { try process.publisher.install(copy) } catch DatabaseError.noSpace { return }
+    do { try process.apply.publisher.install(copy) } catch DatabaseError.noSpace { return }
     if disaster == nil {
-      try invariants.check(config: process.publisher.applier.members.config, at: index, of: member.description)
+      try invariants.check(config: process.apply.applier.members.config, at: index, of: member.description)
     }
     if !member.isTreeDamaged { try process.tree.check() }
-    try process.publisher.publishInstall()
+    try process.apply.publishInstall()
     process.transfers.isReplaced = true
     faults[.snapshotInstalled] += 1
-    process.hub.feed.permissionsChanged()
-    process.hub.feed.skipped(through: process.publisher.applier.revisions.through)
   }
 
   private func interruptsInstall(_ member: SimulatedMember) -> Bool {

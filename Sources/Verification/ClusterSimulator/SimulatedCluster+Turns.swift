@@ -4,6 +4,7 @@ import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
 import NeedletailSimulator
+import NeedletailThreads
 import NeedletailWAL
 
 extension SimulatedCluster {
@@ -51,7 +52,7 @@ extension SimulatedCluster {
     faults[.entryFromDisk] += node.entriesRead - process.entriesRead
     process.entriesRead = node.entriesRead
     noteRefetched(member, process)
-    let applied = process.publisher.applier.members.config
+    let applied = process.apply.applier.members.config
     guard !node.isInstalling, !process.runner.core.hasExited, ConfigState(node.raft.config) != applied else { return }
     throw Violation("\(member) uses the configuration \(node.raft.config), and has applied \(applied)")
   }
@@ -59,10 +60,10 @@ extension SimulatedCluster {
   /// Returns false if the process crashes between two effects.
   private func performEffects(_ member: SimulatedMember, _ process: SimulatedProcess) throws -> Bool {
     let host = SimulatedHost(cluster: self, member: member, process: process)
-    let effects = process.runner.effects.list
-    for (place, effect) in effects.enumerated() {
+    var effects = process.runner.effects.list[...]
+    defer { for case .storage(.apply(var list, _)) in effects { list.freeAll() } }
+    while let effect = effects.first {
       guard process.effectsLeft > 0 else {
-        for case .storage(.apply(var list, _)) in effects[place...] { list.freeAll() }
         try deliverResponses(member, process)
         faults[.crashBetweenEffects] += 1
         return false
@@ -75,7 +76,8 @@ extension SimulatedCluster {
         note("\(member) is \(view.state)")
         process.state = view.state
       }
-      process.runner.perform(effect, on: host)
+      process.runner.perform(effects.removeFirst(), on: host)
+      if exchange(&process.appliesInline, with: false) { try applyInline(member, process) }
     }
     return true
   }
@@ -129,9 +131,7 @@ private struct SimulatedHost: MemberHost {
 
   func perform(_ effect: StorageEffect) {
     switch effect {
-    case .apply(let list, _):
-      process.unapplied.append(list)
-      cluster.applySoon(member, process)
+    case .apply(let list, let mayBlock): cluster.hand(list, mayBlock: mayBlock, member, process)
     case .checkpoint: cluster.checkpointSoon(member, process)
     case .writeChunk(let transfer, let chunk): cluster.write(chunk, of: transfer, member, process)
     case .verify(let transfer): cluster.verify(transfer, member, process)

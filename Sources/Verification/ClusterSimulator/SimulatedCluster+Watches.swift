@@ -28,13 +28,10 @@ extension SimulatedCluster {
   }
 
   /// Readers see a commit before the hub is notified. Requests can arrive in between.
-  func publishToWatchers(_ member: SimulatedMember, _ process: SimulatedProcess) {
+  func requestProgress(at member: SimulatedMember, _ process: SimulatedProcess) {
     for number in watchers.indices where attachedMember(number) === member && random.chance(perMille: 100) {
       send(.progress, number, process)
     }
-    if process.publisher.applier.hasChangedUsers { process.hub.feed.permissionsChanged() }
-    process.hub.feed.published(process.publisher.applier)
-    if random.chance(perMille: 700) { process.hub.takeTurn() }
   }
 
   // MARK: Streams

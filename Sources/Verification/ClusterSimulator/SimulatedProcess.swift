@@ -58,7 +58,7 @@ final class SimulatedProcess {
   let inbox: MemberInbox
   let quota: Quota
   let runner: MemberRunner
-  let publisher: CommitPublisher
+  let apply: ApplyRunner
   let hub: WatchHub
   let versions: ClosedRange<UInt8>
   let readLeases: ReadLeaseMode
@@ -89,8 +89,9 @@ final class SimulatedProcess {
   var tickets = TicketLedger()
 
   // The other threads.
-  var unapplied: [ProposalList]
   var isApplying = false
+  /// The consensus thread applies the waiting entries before its next effect.
+  var appliesInline = false
   var isCheckpointing = false
   var transfers = SnapshotTransfers()
   /// A small budget, so that a leak shows.
@@ -133,10 +134,9 @@ final class SimulatedProcess {
     var quotaOptions = QuotaOptions()
     quotaOptions.configuredBytes = quotaBytes
     quota = Quota(quotaOptions, used: recovered.applier.bytesInUse)
-    publisher = CommitPublisher(recovered.applier, inbox, quota, log: log)
     authorizer = Authorizer(recovered.store, status.users)
-    unapplied = recovered.rest.isEmpty ? [] : [recovered.rest]
     hub = Self.makeHub(recovered.store, status, signals)
+    apply = ApplyRunner(recovered, inbox, quota, feed: hub.feed, log: log)
     runner = try MemberRunner(
       recovered, options, inbox, quota, sink: signals, incarnation: seeds.0 | 1, seed: seeds.1, now: now)
   }
@@ -155,7 +155,8 @@ final class SimulatedProcess {
   func close() {
     recipes?.core.close()
     hub.stop()
-    for var list in unapplied { list.freeAll() }
+    var unapplied = apply.takeAll()
+    unapplied.freeAll()
     waiting.free()
     tree.close()
   }

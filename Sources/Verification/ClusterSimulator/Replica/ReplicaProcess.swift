@@ -9,7 +9,7 @@ import NeedletailSimulator
 import NeedletailThreads
 import Synchronization
 
-final class ReplicaProcess {
+final class ReplicaProcess: ApplyHost {
   /// Collects the responses to clients.
   final class Responses: ResponseSink {
     let list = Guarded<[(address: ReplyAddress, status: UInt32, body: [UInt8])]>([])
@@ -24,12 +24,10 @@ final class ReplicaProcess {
 
   let store: Store
   let inbox: MemberInbox
-  let publisher: CommitPublisher
+  let apply: ApplyRunner
   let runner: ReplicaRunner
   let responses = Responses()
   private let reader: ReaderHandle
-  /// The work of the apply thread.
-  var unapplied = ProposalList()
   var mustInstall = false
   var isApplyScheduled = false
   /// The file of the base copy.
@@ -52,7 +50,7 @@ final class ReplicaProcess {
     let status = try NodeStatus(opened, ConsensusOptions())
     let time: @Sendable () -> UInt64 = { clock.now_ns.load(ordering: .relaxed) }
     inbox = MemberInbox(opened, status, ConsensusOptions(), clock: time, bootClock: time, wake: {})
-    publisher = CommitPublisher(opened.applier, inbox, Quota(QuotaOptions(), used: 0)) { _ in }
+    apply = ApplyRunner(opened, inbox, Quota(QuotaOptions(), used: 0), feed: nil) { _ in }
     let core = ReplicaCore(
       options, clusterID: clusterID, opened.position, opened.history, record, seed: seed,
       now_ns: clock.now_ns.load(ordering: .relaxed))
@@ -60,38 +58,40 @@ final class ReplicaProcess {
   }
 
   deinit {
+    var unapplied = apply.takeAll()
     unapplied.freeAll()
     reader.free()
     store.database.close()
   }
 
-  /// Applies the first `count` entries in one commit, as `ApplyThread` does.
-  func apply(count: Int) throws {
-    var part = unapplied
-    unapplied = part.removeAll(after: count)
-    defer { part.freeAll() }
-    do { try publisher.applier.commit(part) } catch .diverged(let why) {
-      return publisher.reportDivergence(part, why: why)
-    }
-    try publisher.publish(part)
-    try publisher.reportToReplica()
-    while try publisher.applier.removeCompacted(rowsMax: 5) {}
+  /// Applies the first `count` entries in one commit.
+  func applyNext(count: Int) throws {
+    var limits = ApplyRunner.Limits()
+    limits.entries = count
+    guard case .committed(let commit) = try apply.commit(within: limits, on: self) else { return }
+    try apply.finish(commit, on: self)
+    repeat { _ = try apply.removeCompacted(rowsMax: 5) } while status.isRemoving.load(ordering: .relaxed)
   }
+
+  // A replica's entries have no clients, and its simulated disk never fills.
+  func requestCheckpoint() {}
+  func didPublish(_ commit: AppliedCommit) {}
+  func respond(_ responses: [Applier.Response], after commit: AppliedCommit) { precondition(responses.isEmpty) }
 
   func install(succeeds: Bool) throws {
     mustInstall = false
     var pages = copy.pages[...]
     if succeeds {
-      try publisher.applier.install(baseCopyAt: copy.revision) { pages.popFirst() }
-      try publisher.publishInstall()
+      try apply.applier.install(baseCopyAt: copy.revision) { pages.popFirst() }
+      try apply.publishInstall()
       try checkpoint()
     }
-    try publisher.finishInstall(succeeded: succeeds)
+    try apply.publisher.finishInstall(succeeded: succeeds)
   }
 
   func checkpoint() throws {
-    try publisher.applier.checkpoint()
-    status.checkpointed.store(try publisher.applier.replicaPosition().applied, ordering: .releasing)
+    try apply.applier.checkpoint()
+    status.checkpointed.store(try apply.applier.replicaPosition().applied, ordering: .releasing)
   }
 
   /// The header of a serializable read.

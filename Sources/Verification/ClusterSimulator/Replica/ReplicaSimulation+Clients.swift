@@ -165,7 +165,7 @@ extension ReplicaSimulation {
     clients.written_ns = max(clients.written_ns, call.begun_ns)
     guard call.history == upstream.histories.count else { return }
     let revision = UInt64(try body.withUnsafeBytes { try HeaderResponse($0) }.header?.revision ?? 0)
-    let position = try process.publisher.applier.replicaPosition()
+    let position = try process.apply.applier.replicaPosition()
     try check(position.applied >= revision, "a write's response came before its revision \(revision) was published")
     guard let value else { return try check(position.compacted >= call.revision, "a compaction's response came early") }
     try check(

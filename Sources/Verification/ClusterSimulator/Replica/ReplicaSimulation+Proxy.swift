@@ -60,7 +60,7 @@ extension ReplicaSimulation {
   ///
   /// etcd's first response holds more revisions than a replica repeats, so a merged watch has sent a new one.
   func mergeInProxy(_ call: UpstreamCall, next: inout UInt64, on connection: Connection) -> Bool {
-    guard proxy != nil, call.kind == .watch, let process, process.unapplied.isEmpty else { return true }
+    guard proxy != nil, call.kind == .watch, let process, process.apply.waiting.isEmpty else { return true }
     let (applied, history) = (process.status.applied.load(ordering: .relaxed), upstream.current)
     guard applied > 0, next > applied + 1 else { return true }
     if next <= history.revision, random.chance(perMille: 500) {

@@ -83,7 +83,7 @@ package final class ReplicaSimulation {
 
   /// A compaction at the first revision removes nothing, and no read or watch reveals it.
   private var hasFollowedCompaction: Bool {
-    max((try? process?.publisher.applier.replicaPosition().compacted) ?? 0, 1) >= upstream.current.compacted
+    max((try? process?.apply.applier.replicaPosition().compacted) ?? 0, 1) >= upstream.current.compacted
   }
 
   private func advance(until isOver: (ReplicaSimulation) -> Bool) throws {
@@ -169,19 +169,19 @@ package final class ReplicaSimulation {
   }
 
   private func scheduleApply(_ process: ReplicaProcess) {
-    guard !process.isApplyScheduled, !process.unapplied.isEmpty || process.mustInstall else { return }
+    guard !process.isApplyScheduled, !process.apply.waiting.isEmpty || process.mustInstall else { return }
     process.isApplyScheduled = true
     after(delay_ns()) { [weak process] simulation in if let process { try simulation.runApplyThread(process) } }
   }
 
   private func runApplyThread(_ process: ReplicaProcess) throws {
     process.isApplyScheduled = false
-    if process.unapplied.isEmpty {
+    if process.apply.waiting.isEmpty {
       let succeeds = !isHostile || !random.chance(perMille: 100)
       try process.install(succeeds: succeeds)
       if succeeds { (clients.watcher, clients.awaitsCopy) = (nil, false) }
     } else {
-      try process.apply(count: 1 + random.below(20))
+      try process.applyNext(count: 1 + random.below(20))
     }
     try checkStore(process)
     scheduleApply(process)
@@ -192,7 +192,7 @@ package final class ReplicaSimulation {
 extension ReplicaSimulation: ReplicaHost {
   package func apply(_ entries: ProposalList) {
     guard let process else { return }
-    process.unapplied.append(entries)
+    process.apply.add(entries)
     scheduleApply(process)
   }
 
