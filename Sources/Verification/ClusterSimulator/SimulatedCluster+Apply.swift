@@ -16,7 +16,8 @@ extension SimulatedCluster {
     guard !process.isApplying else { return }
     process.isApplying = true
     // Occasionally the apply thread lags far behind.
-    let isSlow = isHostile && random.chance(perMille: 50) || process.status.isApplyStalled.load(ordering: .relaxed)
+    let isSlow =
+      hasRandomFaults && random.chance(perMille: 50) || process.status.isApplyStalled.load(ordering: .relaxed)
     schedule(.apply, member, after: random.between(0...(isSlow ? 100_000_000 : 2_000_000)))
   }
 

@@ -32,7 +32,7 @@ extension SimulatedCluster {
       process.transfers.served.removeAll { $0.id == request.snapshotID }
       return .success([])
     }
-    if isHostile, random.chance(perMille: 20) { return .failure(.tooManyRequests) }
+    if hasRandomFaults, random.chance(perMille: 20) { return .failure(.tooManyRequests) }
     if request.snapshotID == 0 {
       process.transfers.served.append((random.next() | 1, try process.tree.image(), now_ns))
     }
@@ -76,7 +76,7 @@ extension SimulatedCluster {
       Array((process.transfers.file ?? []).dropFirst(10 * place + 2).prefix(8)).number
     }
     let last = EntryID(term: word(StoreWord.appliedTerm), index: word(StoreWord.appliedIndex))
-    let isUnreadable = isHostile && random.chance(perMille: 50)
+    let isUnreadable = hasRandomFaults && random.chance(perMille: 50)
     complete(
       .verified(transfer, isUnreadable ? .failure(PeerError("read error")) : .success(last)), member, process)
   }
@@ -94,7 +94,7 @@ extension SimulatedCluster {
 
   /// Some installs fail, and power can fail at each step.
   func install(_ member: SimulatedMember, _ process: SimulatedProcess) throws {
-    if let file = process.transfers.file.take(), !isHostile || !random.chance(perMille: 100) {
+    if let file = process.transfers.file.take(), !hasRandomFaults || !random.chance(perMille: 100) {
       try replaceStore(with: StoreImage(bytes: file), member, process)
     }
     if process.transfers.isReplaced {
@@ -124,7 +124,7 @@ extension SimulatedCluster {
   }
 
   private func interruptsInstall(_ member: SimulatedMember) -> Bool {
-    guard isHostile, random.chance(perMille: 100) else { return false }
+    guard hasRandomFaults, random.chance(perMille: 100) else { return false }
     faults[.installCut] += 1
     stop(member, powerCut: true)
     return true

@@ -106,6 +106,8 @@ package final class SimulatedCluster {
   var now_ns: Int64 { queue.now_ns }
   var options: ConsensusOptions { profile.options }
   var isHostile: Bool { phase == .hostile }
+  /// False in a script, which has only the faults that it asks for.
+  var hasRandomFaults: Bool { isHostile && hasWorkload }
 
   /// The machine of a current or former member.
   func member(_ id: NodeID) -> SimulatedMember {
