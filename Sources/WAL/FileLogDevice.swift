@@ -23,7 +23,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     do throws(WALError) {
       if signal < 0 { throw WALError.failed("eventfd", directory, -signal) }
       direct = options.direct ? try Self.supportsDirectIO(directoryDescriptor, directory) : false
-      writer = try Self.chooseWriter(options, signal: signal)
+      writer = try Self.chooseWriter(options, isInMemory: nt_is_tmpfs(directoryDescriptor) != 0, signal: signal)
     } catch {
       if signal >= 0 { Glibc.close(signal) }
       Glibc.close(directoryDescriptor)
@@ -41,8 +41,11 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   package var completionDescriptor: Int32 { signal }
   package var maximumInFlight: Int { writer.maximumInFlight }
 
-  private static func chooseWriter(_ options: WALOptions, signal: Int32) throws(WALError) -> any GroupWriter {
-    if options.path == .pwritev2 { return SerialGroupWriter(signal: signal) }
+  private static func chooseWriter(_ options: WALOptions, isInMemory: Bool, signal: Int32) throws(WALError)
+    -> any GroupWriter
+  {
+    // On tmpfs a write waits for no device, but io_uring would still hand it to a kernel thread.
+    if options.path == .pwritev2 || options.path == .auto && isInMemory { return SerialGroupWriter(signal: signal) }
     do {
       return try RingGroupWriter(inFlight: options.groupsInFlight, signal: signal)
     } catch .unavailable(_, let code) where options.path == .auto {

@@ -5,7 +5,7 @@ import CNeedletail
 package struct WALOptions: Sendable {
   /// The I/O method for group writes.
   package enum Path: String, Sendable, CaseIterable {
-    /// io_uring where the kernel allows it, else pwritev2.
+    /// io_uring, except on tmpfs and where the kernel rejects it.
     case auto
     case ioUring = "io_uring"
     case pwritev2

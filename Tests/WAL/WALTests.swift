@@ -133,6 +133,13 @@ import Testing
     }
   }
 
+  @Test func onTmpfsTheAutomaticMethodIsPwritev2() throws {
+    try withDirectory(in: "/dev/shm") { directory in
+      let summary = try FileLogDevice(directory: directory, options: smallOptions()).summary
+      #expect(summary.hasPrefix("pwritev2, "))
+    }
+  }
+
   /// Corruption of a page in a real file is detected and located.
   @Test func corruptionInARealFileIsReportedWithItsPosition() throws {
     try withDirectory { directory in

@@ -240,7 +240,9 @@ extension FlagTable {
       Flag(
         "experimental-balancing", choice: \.reactors.limits.balancing,
         "When connections move between reactors: load (away from a busy reactor), never, or always (for tests)."),
-      Flag("wal-io", choice: \.node.log.path, "I/O method of the WAL: auto, io_uring or pwritev2."),
+      Flag(
+        "wal-io", choice: \.node.log.path,
+        "I/O method of the WAL: io_uring, pwritev2, or auto (io_uring, except on tmpfs and where it is unavailable)."),
       Flag(
         "huge-pages", choice: \.hugePages,
         "When to cache the database file in huge pages: auto (if they suit the kernel and the file system), "
