@@ -100,6 +100,7 @@ package final class Store: Sendable {
     } catch {
       throw MVCCError(error, context: "opening")
     }
+    database.markAppendOnly(trees.2)
     return Store(
       database: database, identity: identity, format: format, trees: trees, responseLimit: responseLimit,
       inlineLimit: inlineLimit,

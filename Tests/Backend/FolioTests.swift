@@ -70,6 +70,53 @@ struct FolioTests {
     #expect(!folios.allowsStores(3))
   }
 
+  /// Makes enough blocks of other folios dirty to pay for `count` deposits.
+  private func earn(deposits count: Int, _ folios: inout DirtyFolios) {
+    folios.beginBatch(syncs: 0)
+    folios.add(offset: 10 * folio, count: count * 16 * Int(folio)) { _ in true }
+  }
+
+  /// Writes 32 blocks of a clean folio 3 by calls, and stores into it early if that is allowed.
+  private func startsEarly(_ folios: inout DirtyFolios, freeBlocks: Int = 480) -> Bool {
+    folios.expected[0] = RegionRest(offset: 3 * folio, bytes: freeBlocks * 4096)
+    write(0..<32, &folios, isDirty: false)
+    for _ in 0..<32 {
+      #expect(!folios.allowsEarlyStores(3))
+      folios.noteCall(3)
+    }
+    guard folios.allowsEarlyStores(3) else { return false }
+    folios.noteStore(3)
+    return folios.allowsStores(3)
+  }
+
+  @Test func storesBeginEarlyOnlyInAFolioThatCanBecomeHalfDirty() {
+    var folios = DirtyFolios(canConfirm: true)
+    earn(deposits: 1, &folios)
+    let found = [223, 224].map { startsEarly(&folios, freeBlocks: $0) }
+    #expect(found == [false, true])
+  }
+
+  @Test func earlyStoresStopOnceTheyHaveWastedASixteenthOfTheDirtyBlocks() {
+    var folios = DirtyFolios(canConfirm: true)
+    earn(deposits: 2, &folios)
+    // A folio that becomes half dirty returns its deposit.
+    for _ in 0..<5 {
+      let hasStarted = startsEarly(&folios)
+      #expect(hasStarted)
+      write(32..<256, &folios)
+    }
+    let found = (0..<3).map { _ in startsEarly(&folios) }
+    #expect(found == [true, true, false])
+  }
+
+  @Test func aCheckpointThatSyncsOnlyItsMetaPageLeavesNewerFoliosOpenToStores() {
+    var folios = DirtyFolios(canConfirm: true)
+    write(0..<256, &folios)
+    folios.beginBatch(syncs: 0, metaSyncs: 1)
+    folios.add(offset: 3 * folio, count: 4096) { _ in true }
+    #expect(folios.allowsStores(3))
+  }
+
   @Test func aFolioThatIsOnlyAFifthDirtyDoesNotSwitchToMmapWritesAfterAThousandPwrites() {
     var folios = DirtyFolios(canConfirm: true)
     write(0..<100, &folios)

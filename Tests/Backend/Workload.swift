@@ -116,6 +116,11 @@ final class Workload {
     keys = 10 + random.below(90)
     deletes = [10, 40, 60][random.below(3)]
     names = Array(["a", "key", "history"].prefix(1 + random.below(3)))
+    if seed / 2 % 2 == 1 {
+      // The mark only guides placement, so any edit of the tree must stay correct.
+      database.useRegions(of: 4)
+      database.markAppendOnly(TreeID(0))
+    }
   }
 
   var legal: [ModelState] { begun.map { [durable, $0] } ?? [durable] }

@@ -9,7 +9,9 @@ import Testing
   private func open(_ disk: SimulatedPageStore) throws -> Database {
     var options = DatabaseOptions()
     (options.readersMax, options.savesAtClose, options.batchBytes) = (4, false, 32 << 10)
-    return try Database(store: disk, path: "simulated", options: options)
+    let database = try Database(store: disk, path: "simulated", options: options)
+    database.useRegions(of: 4)
+    return database
   }
 
   /// Checks the whole store, and returns its applied index and its hash.

@@ -36,7 +36,9 @@ final class Fixture {
   private static func open(_ directory: TemporaryDirectory, inParts: Bool) throws -> Database {
     var options = DatabaseOptions()
     if inParts { options.batchBytes = 2 * options.pageSize }
-    return try Database.open(directory.file("db"), options)
+    let database = try Database.open(directory.file("db"), options)
+    database.useRegions(of: 4)
+    return database
   }
 
   private static func writer(_ store: Store, inParts: Bool) -> StoreWriter {

@@ -11,6 +11,8 @@ extension Database {
     var batchPhase = BatchPhase.closed
     /// Whether a checkpoint has begun since pages were last allocated.
     var hasCheckpointBegun = false
+    /// See `markAppendOnly`.
+    var appendOnlyTree: TreeID?
     var reclaimer = Reclaimer()
     var snapshots: SnapshotPool
     /// The pinned transactions as of the last `findPinnedEpochs`.

@@ -6,6 +6,10 @@
 // write calls as the folio has blocks, if they have rewritten the same few. That adds at most one block for each call, and
 // small commits to a few keys need it.
 //
+// Stores may begin *early* in a folio that the writer expects to make half dirty. That wastes the rest of the folio if it is
+// written back before then. So each early start takes a deposit, which is returned once half of the blocks are written. The
+// deposits come from a credit of one block for every sixteen that become dirty, which bounds the waste.
+//
 // The kernel or another process can write a folio back at any time. Blocks of earlier batches therefore count only while
 // the kernel confirms that the folio is still dirty. Without such a confirmation, one batch must fill half of the folio.
 
@@ -18,6 +22,9 @@ struct DirtyFolios {
   private struct Folio {
     var blocks = InlineArray<8, UInt64>(repeating: 0)
     var count = 0
+    /// Whether the kernel will write back all blocks, whichever have been written.
+    var isWhole = false
+    var hasDeposit = false
     /// The write calls since the folio was clean.
     var calls = 0
     /// The number of blocks that the latest batch wrote.
@@ -35,12 +42,23 @@ struct DirtyFolios {
   private var canConfirm: Bool
   /// The bytes that have become dirty, counted again after each known writeback.
   private(set) var dirtiedBytes: UInt64 = 0
+  /// Where the next batches will write.
+  var expected = InlineArray<2, RegionRest>(repeating: RegionRest())
+  /// In dirty blocks, of which a deposit takes `deposit`.
+  private var credit = 0
+  private static let deposit = 16 * blocks
+  /// Allows for a checkpoint that catches both expected folios, twice.
+  private static let creditMax = 4 * deposit
+  /// A folio that gets fewer calls between two writebacks gains nothing from stores, whose first takes a page fault.
+  private static let earlyCalls = 32
 
   init(canConfirm: Bool) { self.canConfirm = canConfirm }
 
-  /// `syncs`: how often the engine has synced the file.
-  mutating func beginBatch(syncs: UInt64) {
+  /// `syncs`: how often the engine has synced the file. `metaSyncs` counts the checkpoints that have left the folios of
+  /// newer batches dirty. They have cleaned most others, so they count too if the kernel cannot tell the two apart.
+  mutating func beginBatch(syncs: UInt64, metaSyncs: UInt64 = 0) {
     batch += 1
+    let syncs = canConfirm ? syncs : syncs &+ metaSyncs
     if syncs != self.syncs { (self.syncs, firstBatchAfterSync) = (syncs, batch) }
   }
 
@@ -53,12 +71,18 @@ struct DirtyFolios {
       if number >= folios.count || folios[number].batch != batch { enter(number, isDirty) }
       let (word, bit) = (block % Self.blocks / 64, UInt64(1) << UInt64(block % 64))
       if Self.mark(&folios[number], word: word, bit: bit, offset: UInt64(block) &* Self.blockSize) {
-        dirtiedBytes &+= Self.blockSize
+        noteNewBlock(number)
       }
     }
   }
 
-  /// True if the block was clean.
+  @inline(__always) private mutating func noteNewBlock(_ number: Int) {
+    if !folios[number].isWhole { dirtiedBytes &+= Self.blockSize }
+    let isRepaid = folios[number].count == Self.blocks / 2 && exchange(&folios[number].hasDeposit, with: false)
+    credit = min(Self.creditMax, credit + 1 + (isRepaid ? Self.deposit : 0))
+  }
+
+  /// True if the block had not been written.
   @inline(__always) private static func mark(_ folio: inout Folio, word: Int, bit: UInt64, offset: UInt64) -> Bool {
     // Pages smaller than a block share it.
     if folio.batchCount == 0 || folio.lastOffset != offset { folio.batchCount += 1 }
@@ -87,16 +111,33 @@ struct DirtyFolios {
   /// Whether the batch may store into a folio that it has added to.
   func allowsStores(_ number: Int) -> Bool {
     guard canConfirm else { return folios[number].batchCount >= Self.blocks / 2 }
-    return folios[number].count >= Self.blocks / 2
+    return folios[number].isWhole || folios[number].count >= Self.blocks / 2
       || folios[number].calls >= max(Self.blocks, 16 * folios[number].count)
+  }
+
+  /// Whether it may store into one that is expected to become half dirty.
+  func allowsEarlyStores(_ number: Int) -> Bool {
+    guard canConfirm, folios[number].calls >= Self.earlyCalls, credit >= Self.deposit else { return false }
+    return expected.indices.contains {
+      expected[$0].offset / Self.size == number
+        && folios[number].count + expected[$0].bytes / Int(Self.blockSize) >= Self.blocks / 2
+    }
   }
 
   mutating func noteCall(_ number: Int) { folios[number].calls += 1 }
 
+  /// Records a store into a huge page.
+  mutating func noteStore(_ number: Int) {
+    if !allowsStores(number) {
+      folios[number].hasDeposit = true
+      credit -= Self.deposit
+    }
+    fill(number)
+  }
+
   /// Marks all blocks of a folio as dirty. The batch must have added to it.
   mutating func fill(_ number: Int) {
-    guard folios[number].count < Self.blocks else { return }
+    guard !exchange(&folios[number].isWhole, with: true) else { return }
     dirtiedBytes += UInt64(Self.blocks - folios[number].count) * Self.blockSize
-    (folios[number].blocks, folios[number].count) = (InlineArray(repeating: .max), Self.blocks)
   }
 }

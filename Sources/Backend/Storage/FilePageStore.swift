@@ -35,7 +35,9 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   @exclusivity(unchecked) private var window: StoreWindow?
   private let dirtied = Atomic<UInt64>(0)
   var dirtiedBytes: UInt64 { dirtied.load(ordering: .relaxed) }
+  /// How often the whole file has been synced, and how often only a meta page.
   private let syncs = Atomic<UInt64>(0)
+  private let metaSyncs = Atomic<UInt64>(0)
   private let foundNoSpace = Atomic<Bool>(false)
   var rejectsOverwrites: Bool { foundNoSpace.load(ordering: .relaxed) }
   var allowsBackgroundWrites: Bool { true }
@@ -226,10 +228,15 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
+  func expectWrites(_ first: RegionRest, _ second: RegionRest) {
+    // With small folios, each early store would take a page fault of its own.
+    if hugePages.areRequested { dirty.expected = [first, second] }
+  }
+
   func publish(_ runs: [PageRun]) throws(DatabaseError) {
     let dirtiedBefore = dirty.dirtiedBytes
     defer { dirtied.wrappingAdd(dirty.dirtiedBytes - dirtiedBefore, ordering: .relaxed) }
-    dirty.beginBatch(syncs: syncs.load(ordering: .relaxed))
+    dirty.beginBatch(syncs: syncs.load(ordering: .relaxed), metaSyncs: metaSyncs.load(ordering: .relaxed))
     // Add all runs before writing any, so that a folio that this batch alone makes dense needs no write call.
     for run in runs {
       dirty.add(offset: run.offset, count: run.bytes.count) { [descriptor] in
@@ -250,14 +257,14 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       guard let stores, end - offset < Self.callBytes, end <= UInt64(number + 1) * DirtyFolios.size else {
         return try writeAll(group, at: offset)
       }
-      guard dirty.allowsStores(number),
+      guard dirty.allowsStores(number) || dirty.allowsEarlyStores(number),
         window?.admits(offset..<end, batchRuns: runs.count, fileSize: size, evict: stores.dropPageTables) != false
       else {
         dirty.noteCall(number)
         return try writeAll(group, at: offset)
       }
       store(group, through: stores, bypassesCaches: runs.count > Self.cachedRunsMax)
-      if hugePages.areRequested { dirty.fill(number) }
+      if hugePages.areRequested { dirty.noteStore(number) }
     }
     // Non-temporal stores must be visible before the snapshot that refers to them.
     nt_store_fence()
@@ -426,8 +433,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     guard written == run.bytes.count else {
       throw .io(operation: "pwritev2", errno: written < 0 ? Int32(-written) : EIO, offset: run.offset)
     }
-    // Count this as a sync of the file, because it ends a checkpoint, which has cleaned most folios.
-    syncs.wrappingAdd(1, ordering: .relaxed)
+    metaSyncs.wrappingAdd(1, ordering: .relaxed)
   }
 
   /// Makes the current size durable. `ftruncate` marks the inode as dirty even if the size is unchanged. `fsync`

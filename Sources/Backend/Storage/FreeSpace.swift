@@ -14,7 +14,7 @@ struct FreeSpace {
   private(set) var pages: Int
   private(set) var live = Bitmap()
   private var reusable = Bitmap()
-  private var regions: Regions
+  private(set) var regions: Regions
   private(set) var runs = FreeRuns()
   private var held = Bitmap()
   private(set) var livePages = 0
@@ -35,7 +35,7 @@ struct FreeSpace {
   init(geometry: PageGeometry, pages: Int, firstWide: Int? = nil) {
     self.geometry = geometry
     layout = FileLayout(pageSize: geometry.pageSize, firstWide: firstWide)
-    regions = Regions(pageSize: geometry.pageSize)
+    regions = Regions(length: max(1, Int(DirtyFolios.size) / geometry.pageSize))
     self.pages = 0
     extend(to: pages)
   }
@@ -96,20 +96,23 @@ struct FreeSpace {
 
   // MARK: Allocation
 
-  /// Allocates `count` pages in the regions that `regions` selects. Returns false, and allocates nothing, if there are
-  /// too few.
-  mutating func allocate(_ count: Int, into ids: inout [PageID]) -> Bool {
+  /// Allocates `count` pages in the regions that `regions` selects. The first `lasting` of them are for lasting pages.
+  /// Returns false, and allocates nothing, if there are too few.
+  mutating func allocate(_ count: Int, lasting: Int = 0, into ids: inout [PageID]) -> Bool {
     guard count <= available else { return false }
     ids.removeAll(keepingCapacity: true)
-    if exchange(&isAfterCheckpoint, with: false), 1...16 ~= count {
-      takeAdjacent(count, &ids)
+    while ids.count < lasting, let region = regions.nextLasting(before: allowed, of: pages) {
+      take(lasting - ids.count, of: region, &ids)
+    }
+    if exchange(&isAfterCheckpoint, with: false), 1...16 ~= count - ids.count {
+      takeAdjacent(count - ids.count, &ids)
     } else {
       regions.forgetOldChoice()
     }
     while ids.count < count, let region = regions.next(before: allowed, of: pages) {
       take(count - ids.count, of: region, &ids)
     }
-    // The rest comes from the region that contains `allowed`.
+    // The rest comes from the lasting pages' region, and from the one that contains `allowed`.
     if ids.count < count { take(count - ids.count, of: 0..<allowed, &ids) }
     regions.leaveFull()
     reusablePages -= count
@@ -134,7 +137,12 @@ struct FreeSpace {
     if let first { take(count, of: first..<first + count, &ids) }
   }
 
-  func hasClusteredSpace(for count: Int) -> Bool { regions.hasSpace(for: count) }
+  /// For tests, whose files are smaller than one region.
+  mutating func useRegions(of length: Int) {
+    regions = Regions(length: length)
+    regions.grow(toPages: pages)
+    for page in 0..<pages where reusable.contains(page) { regions.add(page, 1) }
+  }
 
   /// Takes up to `count` pages, lowest first.
   private mutating func take(_ count: Int, of range: Range<Int>, _ ids: inout [PageID]) {
@@ -195,6 +203,14 @@ struct FreeSpace {
   // MARK: Shrinking
 
   func isLive(_ page: PageID) -> Bool { Int(page) < pages && live.contains(Int(page)) }
+
+  /// The number of live pages from `start` on.
+  func liveCount(from start: Int) -> Int {
+    let first = live.word(start >> 6) >> UInt64(start & 63)
+    return stride(from: start >> 6 + 1, through: pages >> 6, by: 1).reduce(first.nonzeroBitCount) {
+      $0 + live.word($1).nonzeroBitCount
+    }
+  }
 
   /// Up to `max` live pages from `start` on, ascending.
   func livePages(from start: Int, atMost max: Int) -> [PageID] {

@@ -10,6 +10,12 @@ package struct PageRun {
   }
 }
 
+/// The free space of a region that the writer is filling.
+package struct RegionRest {
+  var offset: UInt64 = 0
+  var bytes = 0
+}
+
 /// Storage that is read through a mapping and written by calls.
 ///
 /// The writer and a checkpoint may write concurrently, to different bytes. Only the writer grows the store. Any number
@@ -46,6 +52,8 @@ package protocol PageStore: AnyObject, Sendable {
   func write(_ runs: [PageRun]) throws(DatabaseError)
   /// `write` for the writer's batches, by the cheapest available method.
   func publish(_ runs: [PageRun]) throws(DatabaseError)
+  /// A hint for `publish` about where the batches after it will write.
+  func expectWrites(_ first: RegionRest, _ second: RegionRest)
   func sync() throws(DatabaseError)
   /// Syncs only `range`, which must be inside the store. The size becomes durable up to the range's end.
   func sync(range: Range<UInt64>) throws(DatabaseError)
@@ -77,6 +85,7 @@ extension PageStore {
   package func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer { base + Int(offset) }
   package func sync(range: Range<UInt64>) throws(DatabaseError) { try sync() }
   package func publish(_ runs: [PageRun]) throws(DatabaseError) { try write(runs) }
+  package func expectWrites(_ first: RegionRest, _ second: RegionRest) {}
   package func sync(_ run: PageRun) throws(DatabaseError) { try sync() }
 
   /// A file has no use for the hint: its pages are reused soon.

@@ -23,6 +23,7 @@ final class TreeStack {
     do { database = try Database(store: pages, path: "simulated", options: options) } catch {
       throw RecoveryError.database(error)
     }
+    database.useRegions(of: 4)
     do {
       (store, reader) = (try Store.open(database, identity: file.store, format: format), try database.makeReader())
     } catch {

@@ -208,6 +208,8 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
     return (part(inside), outside.filter { !$0.isEmpty }.map(part))
   }
 
+  package func attainableSize() -> UInt64 { min(capacity, spaceLimit) }
+
   package func grow(to newSize: UInt64) throws(DatabaseError) {
     guard newSize > size else { return }
     guard newSize <= capacity else { throw .noSpace(bytes: newSize - size) }

@@ -1,32 +1,46 @@
 // Allocating file pages for the open batch, and growing the file for them. Under the role.
 
 extension Database {
-  /// Allocates `count` pages into `sealed.numbers`. Under the writer lock.
-  func allocatePages(_ count: Int, leaving spare: Int) throws(DatabaseError) {
+  /// Marks the tree as one that grows at its end, and whose entries rarely change until they are removed from its start.
+  /// Its pages, except for those on the path to its last entry, then count as lasting (`Regions`). The mark is not saved.
+  package func markAppendOnly(_ tree: TreeID) { withRole { $0.appendOnlyTree = tree } }
+
+  /// Lets tests and simulations place pages in small regions. `pages` is a power of two.
+  package func useRegions(of pages: Int) { withRole { _ in space.useRegions(of: pages) } }
+
+  /// Allocates `count` pages into `sealed.numbers`, beginning with `lasting` lasting ones. Under the writer lock.
+  func allocatePages(_ count: Int, lasting: Int, leaving spare: Int) throws(DatabaseError) {
     if exchange(&writer.hasCheckpointBegun, with: false) { space.forgetTouchedRegions() }
-    try addSlack(for: count)
-    while true {
-      if count + spare <= space.available, space.allocate(count, into: &sealed.numbers) { return }
-      if space.allowAll() { continue }
-      try grow(by: count + spare - space.reusablePages)
+    if growth.wantsSlack(for: count, &writer, &space) { try growIfPossible(.pages(count)) }
+    while count + spare > space.available {
+      if !space.allowAll() { try grow(by: .pages(count + spare - space.reusablePages)) }
     }
+    while writer.appendOnlyTree != nil, growth.wantsRegion(for: count, lasting: lasting, &writer, &space) {
+      try growIfPossible(.region)
+    }
+    let isAllocated = space.allocate(count, lasting: lasting, into: &sealed.numbers)
+    precondition(isAllocated)
   }
 
-  private func addSlack(for count: Int) throws(DatabaseError) {
-    guard growth.wantsSlack(for: count, &writer, &space) else { return }
-    do throws(DatabaseError) { try grow(by: count) } catch {
+  private enum Growth {
+    /// At least that many.
+    case pages(Int)
+    case region
+  }
+
+  private func growIfPossible(_ amount: Growth) throws(DatabaseError) {
+    do throws(DatabaseError) { try grow(by: amount) } catch {
       if writer.latch != nil || mutant(.slackIsNeeded) { throw error }
       growth.noteSlackRejected(checkpoint: writer.checkpoints.number)
     }
   }
 
-  /// Grows the file by at least `count` pages. If dead readers held pages, this frees those instead, and the caller
-  /// must try again. Under the writer lock.
-  private func grow(by count: Int) throws(DatabaseError) {
+  /// If dead readers held pages, this frees those instead, and the caller must try again. Under the writer lock.
+  private func grow(by amount: Growth) throws(DatabaseError) {
     try awaitWrite()
     if reclaimFromDeadReaders(&writer) { return }
     do throws(DatabaseError) {
-      let pages = try growth.grow(by: count)
+      let pages = if case .pages(let count) = amount { try growth.grow(by: count) } else { try growth.addRegion() }
       space.extend(to: pages)
     } catch {
       // A lack of disk space, address space or memory leaves the file unchanged. After any other error its size is
@@ -45,7 +59,7 @@ extension Database {
     while true {
       if count + spare <= space.available, let first = space.allocateRun(count) { return first }
       if space.allowAll() { continue }
-      try withWriterLockInBatch { () throws(DatabaseError) in try grow(by: count + count / 8 + max(8, spare)) }
+      try withWriterLockInBatch { () throws(DatabaseError) in try grow(by: .pages(count + count / 8 + max(8, spare))) }
       batch.raiseLimit(to: PageID(space.pages), base: store.base)
     }
   }

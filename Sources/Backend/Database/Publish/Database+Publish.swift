@@ -10,6 +10,7 @@ extension Database {
     try awaitWrite()
     if batch.spillBudget.hasSpilled { release(batch.takeFreedSpills()) }
     try sealPages()
+    if writer.appendOnlyTree != nil { announceFilling() }
     do throws(DatabaseError) { try store.publish(sealed.runs) } catch {
       // No snapshot refers to these pages, so a full disk leaves the database unchanged.
       if case .noSpace = error {
@@ -32,6 +33,16 @@ extension Database {
     writer.statistics.batches += 1
   }
 
+  /// Tells the store where the following batches will write.
+  private func announceFilling() {
+    func rest(of region: Int?) -> RegionRest {
+      RegionRest(
+        offset: UInt64((region ?? 0) * space.regions.length) << geometry.shift,
+        bytes: space.regions.freePages(in: region) << geometry.shift)
+    }
+    store.expectWrites(rest(of: space.regions.current), rest(of: space.regions.lasting))
+  }
+
   private func becameLive(_ ids: [PageID]) {
     for id in ids { space.becameLive(id, count: 1) }
     writer.published.set(ids, isLive: true) { ($0, 1) }
@@ -52,15 +63,17 @@ extension Database {
     try batch.checkRoomToWrite()
     let scratch = batch.scratch
     let grows = scratch.pages + space.heldPages > batch.replaced.pageCount
-    try allocatePages(part ?? scratch.liveCount, leaving: grows ? spare : 0)
+    let count = part ?? scratch.liveCount
+    let lasting = writer.appendOnlyTree.map { min(count, batch.findLastingPages(of: $0)) } ?? 0
+    try allocatePages(count, lasting: lasting, leaving: grows ? spare : 0)
     sealed.runs.removeAll(keepingCapacity: true)
     func add(_ id: PageID, _ page: UnsafeMutableRawPointer) {
       sealed.runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))
     }
     if part == nil {
-      scratch.seal(numbers: sealed.numbers, body: add)
+      scratch.seal(numbers: sealed.numbers, lasting: lasting, body: add)
     } else {
-      batch.sealPart(numbers: sealed.numbers, body: add)
+      batch.sealPart(numbers: sealed.numbers, lasting: writer.appendOnlyTree.map { ($0, lasting) }, body: add)
     }
     for (first, run) in scratch.overflows {
       sealed.runs.append(

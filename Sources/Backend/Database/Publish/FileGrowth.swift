@@ -16,6 +16,9 @@ final class FileGrowth: @unchecked Sendable {
   /// A database with less live data gets no slack, because it is cheap to write in full.
   private static var liveBytesMin: UInt64 { 32 << 20 }
 
+  /// The free disk space below which no region is added: the most that the server's WAL takes by default.
+  private static var diskBytesKept: UInt64 { 1_536 << 20 }
+
   /// Serializes shrinks. Taken before all other locks.
   let shrinkLock = Lock()
   private let store: any PageStore
@@ -25,6 +28,8 @@ final class FileGrowth: @unchecked Sendable {
   private let hasFailed = Atomic(false)
   /// The checkpoint number at which the disk last had no space for slack.
   private var slackRejectedAt: UInt64?
+  /// The checkpoint number at which the disk last had less than `diskBytesKept`.
+  private var diskWasLowAt: UInt64?
   private var isShrinking = false
 
   init(store: any PageStore, geometry: PageGeometry, tables: ReadTables, slack: Double) {
@@ -77,8 +82,25 @@ final class FileGrowth: @unchecked Sendable {
       store.size <= MemoryLimit.bytes / 4
     else { return false }
     guard !isShrinking || mutant(.slackWhileShrinking) else { return false }
-    return Double(space.reusablePages) < Double(live) * slack && !space.hasClusteredSpace(for: count)
+    return Double(space.reusablePages) < Double(live) * slack && !space.regions.hasSpace(for: count)
   }
+
+  /// Whether to add a region, because the batch's lasting pages and its others would otherwise mix. Like slack, this is
+  /// optional. It leaves at most a tenth of the file free, so a small file gets none.
+  @inline(__always)
+  func wantsRegion(for count: Int, lasting: Int, _ writer: inout Database.Writer, _ space: inout FreeSpace) -> Bool {
+    let checkpoint = writer.checkpoints.number
+    guard space.reusablePages + space.regions.length - count <= space.pages / 10, !isFull, !isShrinking,
+      slackRejectedAt != checkpoint, diskWasLowAt != checkpoint,
+      !space.regions.canSeparate(lasting: lasting, others: count - lasting)
+    else { return false }
+    // The disk's last space is left to the WAL and to snapshots, which cannot use the file's free pages.
+    if store.attainableSize() < min(store.capacity, store.size + Self.diskBytesKept) { diskWasLowAt = checkpoint }
+    return diskWasLowAt != checkpoint
+  }
+
+  /// Grows the file by 2 MiB, and returns its new page count.
+  func addRegion() throws(DatabaseError) -> Int { try grow(to: size(adding: 0, step: DirtyFolios.size), wanted: 0) }
 
   /// Records that growing for slack has failed. No more slack is added until the next checkpoint. Slack is optional, so
   /// the file does not count as full.
@@ -96,6 +118,6 @@ final class FileGrowth: @unchecked Sendable {
   /// Forgets past failures, after another writer has had the file.
   func reset() {
     hasFailed.store(false, ordering: .relaxed)
-    slackRejectedAt = nil
+    (slackRejectedAt, diskWasLowAt) = (nil, nil)
   }
 }

@@ -136,15 +136,42 @@ final class ScratchPages {
   /// The number of pages in memory, including overflow pages.
   var pages: Int { liveCount + overflowPages }
 
+  /// The indexes that `findLasting` has found, ascending.
+  @exclusivity(unchecked) private var lastingIndexes: [Int] = []
+
+  /// Counts the dirty pages of the tree with that root, except for those on the path to its last entry.
+  func findLasting(under root: PageID) -> Int {
+    guard root & dirtyBit != 0 else { return 0 }
+    var lastPath = InlineArray<24, PageID>(repeating: 0)
+    var id = root
+    while id & dirtyBit != 0 {
+      let branch = BranchPage(UnsafeRawPointer(self[id]))
+      lastPath[branch.level] = id
+      id = branch.level > 0 ? branch.child(branch.count) : 0
+    }
+    let tree = PageHeader(self[root]).tree
+    if !lastingIndexes.isEmpty { lastingIndexes.removeAll(keepingCapacity: true) }
+    for index in 0..<used where inUse[index] {
+      let header = PageHeader(table[index])
+      if header.tree == tree, lastPath[header.level] != PageID(index) | dirtyBit { lastingIndexes.append(index) }
+    }
+    return lastingIndexes.count
+  }
+
   /// Numbers the pages in order of first use, updates the references between them and sets their checksums. Calls
-  /// `body` with each page in that order.
-  func seal(numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
-    assert(numbers.count == liveCount)
+  /// `body` with each page in that order. The first numbers go to the `lasting` pages that `findLasting` has counted.
+  func seal(numbers: [PageID], lasting: Int, body: (PageID, UnsafeMutableRawPointer) -> Void) {
+    assert(numbers.count == liveCount && (lasting == 0 || lasting == lastingIndexes.count))
     publishedCount = 0
     if number.count < used { number += repeatElement(0, count: used - number.count) }
     number.withUnsafeMutableBufferPointer { [used, table, pageSize] number in
-      var next = 0
+      var (nextLasting, next) = (0, lasting)
       for index in 0..<used {
+        if nextLasting < lasting, lastingIndexes[nextLasting] == index {
+          number[index] = numbers[nextLasting]
+          nextLasting += 1
+          continue
+        }
         number[index] = inUse[index] ? numbers[next] : 0
         if number[index] != 0 { next += 1 }
       }
@@ -182,7 +209,7 @@ final class ScratchPages {
 
   private func returnMemory() {
     memory.trim(toBytes: ScratchMemory.hugeBytes)
-    (inUse, unused, number, publishedCount) = ([], [], [], 0)
+    (inUse, unused, number, lastingIndexes, publishedCount) = ([], [], [], [], 0)
     // Runs come from the allocator, which keeps freed memory in the middle of its heap.
     guard overflows.capacity + spilledOverflows.capacity > 0 else { return }
     (overflows, spilledOverflows) = ([:], [:])

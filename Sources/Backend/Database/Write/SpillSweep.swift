@@ -5,13 +5,16 @@
 // children, because a page in the file cannot refer to a scratch page.
 
 struct SpillSweep {
-  private var tree = 0
+  private var tree: Int
   /// The next child at each level. Edits shift the children, which only changes the order of the choices.
   private var hand = InlineArray<24, Int>(repeating: 0)
 
-  /// Assigns `numbers` to as many dirty pages, and updates the references to them. Returns those pages in that order.
-  mutating func assign(_ numbers: [PageID], _ scratch: ScratchPages, _ catalog: inout TreeCatalog) -> [PageID] {
-    var chosen: [PageID] = []
+  init(tree: Int = 0) { self.tree = tree }
+
+  /// Adds dirty pages to `chosen` until there is one for each of `numbers`, and updates the references to them.
+  mutating func assign(
+    _ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, _ catalog: inout TreeCatalog, _ chosen: inout [PageID]
+  ) {
     // The first pass may begin in the middle. The second one reaches every dirty page.
     for _ in 0..<2 * catalog.roots.count where chosen.count < numbers.count {
       tree %= catalog.roots.count
@@ -22,13 +25,12 @@ struct SpillSweep {
       if chosen.count < numbers.count { (tree, hand) = (tree + 1, InlineArray(repeating: 0)) }
     }
     precondition(chosen.count == numbers.count)
-    return chosen
   }
 
   /// Returns the page's number if it is chosen.
-  private mutating func visit(_ id: PageID, _ numbers: [PageID], _ scratch: ScratchPages, _ chosen: inout [PageID])
-    -> PageID?
-  {
+  private mutating func visit(
+    _ id: PageID, _ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, _ chosen: inout [PageID]
+  ) -> PageID? {
     let branch = BranchEditor(scratch[id], pageSize: scratch.pageSize)
     let level = branch.view.level
     if level > 0 {

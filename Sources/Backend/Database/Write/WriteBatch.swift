@@ -164,9 +164,24 @@ package final class WriteBatch {
 
   func takeFreedSpills() -> [FreedPage] { replaced.takeSpilled() }
 
-  /// Chooses a dirty page for each number, seals it, and calls `body` with it.
-  func sealPart(numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
-    scratch.seal(spilling: sweep.assign(numbers, scratch, &catalog), numbers: numbers, body: body)
+  /// Counts the dirty lasting pages of an append-only tree, and notes them for `ScratchPages.seal`.
+  func findLastingPages(of tree: TreeID) -> Int {
+    Int(tree.raw) < catalog.roots.count ? scratch.findLasting(under: catalog.roots[Int(tree.raw)].page) : 0
+  }
+
+  /// Chooses a dirty page for each number, seals it, and calls `body` with it. The first numbers go to the `lasting`
+  /// pages, which are the best to spill, because no edit will need them again.
+  func sealPart(
+    numbers: [PageID], lasting: (tree: TreeID, count: Int)?, body: (PageID, UnsafeMutableRawPointer) -> Void
+  ) {
+    var chosen: [PageID] = []
+    if let lasting {
+      // A sweep from the start of the tree reaches the path to the last entry last.
+      var own = SpillSweep(tree: Int(lasting.tree.raw))
+      own.assign(numbers[..<lasting.count], scratch, &catalog, &chosen)
+    }
+    sweep.assign(numbers[...], scratch, &catalog, &chosen)
+    scratch.seal(spilling: chosen, numbers: numbers, body: body)
   }
 
   /// Hands the sealed pages over to `spillWrite`. The file has `limit` pages.
