@@ -83,6 +83,29 @@ struct ShrinkTests {
     database.close()
   }
 
+  /// The reader keeps the deleted pages at the start, so the live pages of the tail have nowhere to go.
+  @Test func shrinkWaitsForAReaderThatPinsTheSpaceBeforeTheTail() throws {
+    let store = SimulatedPageStore(capacity: 64 << 20)
+    let database = try Database(store: store, path: "held", options: options(pageSize: 4096))
+    defer { database.close() }
+    let tree = try database.write { try $0.openTree("t") }
+    try fill(database, tree, 0..<30_000) { _ in [UInt8](repeating: 1, count: 300) }
+    let reader = try database.makeReader()
+    defer { reader.free() }
+    _ = reader.pin()
+    _ = try database.write { try $0.deleteRange(tree, from: nil, to: Self.key(27_000)) }
+    let held = try database.shrink()
+    #expect(held.outcome == .held && held.after == held.before)
+    var calls = 0
+    let report = try database.shrink(readers_ms: 1_000) {
+      calls += 1
+      if calls == 3 { reader.unpin() }
+      return true
+    }
+    #expect(report.outcome == .shrunk && report.after <= 4 << 20, "\(report)")
+    try database.expectSound()
+  }
+
   /// Writers that need the space get it, at any moment.
   @Test func shrinkingTheFileGivesUpWhenConcurrentWritesNeedTheSpaceThatItWouldTruncate() throws {
     let store = SimulatedPageStore(capacity: 64 << 20)

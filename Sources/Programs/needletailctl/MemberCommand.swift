@@ -41,7 +41,10 @@ extension Command {
   static let defrag = Command(
     words: ["defrag"], usage: "",
     summary: "Defragments the storage of the members with the given endpoints",
-    details: "Returns free space to the file system. Reads and writes are not blocked.",
+    details: """
+      Returns free space to the file system. Reads and writes are not blocked. The command fails if a snapshot or a long
+      range still needs that space after about 3 s.
+      """,
     flags: [Flag(.cluster, "use all endpoints from the cluster member list")]
   ) { line throws(Failure) in try MemberCommand.defrag(line) }
 }

@@ -163,8 +163,8 @@ package final class ShrinkThread: WorkerService, @unchecked Sendable {
 
   private static let isHeld = StatusError(
     .failedPrecondition,
-    "needletail: no space was reclaimed: a snapshot, a hash or a long range is still reading the end of the database "
-      + "file; try again when it has finished")
+    "needletail: no space was reclaimed: a snapshot, a hash or a long range is still reading old pages of the "
+      + "database file; try again when it has finished, or a minute after a snapshot's download was interrupted")
   private static let isNeeded = StatusError(
     .failedPrecondition,
     "needletail: no space was reclaimed: concurrent writes are using the free pages of the database file; try again "

@@ -20,7 +20,7 @@ public struct ShrinkReport: Sendable, Equatable {
     case shrunk
     /// Less than 2 MiB could be reclaimed.
     case compact
-    /// A reader or a concurrent checkpoint still needs pages at the end of the file. Try again later.
+    /// A reader or a concurrent checkpoint still needs pages that the shrink must reuse or remove. Try again later.
     case held
     /// Writers needed the space.
     case needed
@@ -48,7 +48,7 @@ extension Database {
     try shrink(readers_ms: 0, while: goesOn)
   }
 
-  /// As `shrink(while:)`, but waits up to `readers_ms` for readers that need the tail.
+  /// As `shrink(while:)`, but waits up to `readers_ms` for readers that need the tail or the space before it.
   package func shrink(readers_ms: Int, while goesOn: () -> Bool) throws(DatabaseError) -> ShrinkReport {
     try checkOutsideUpdate()
     growth.shrinkLock.lock()
@@ -76,15 +76,39 @@ extension Database {
     }
     // Frees the pages that only the durable checkpoint holds.
     try checkpoint()
+    return report(try shrinkFarthest(readers_ms: readers_ms, goesOn))
+  }
+
+  private func shrinkFarthest(readers_ms: Int, _ goesOn: () -> Bool) throws(DatabaseError) -> ShrinkReport.Outcome {
     var outcome = ShrinkReport.Outcome.compact
     var floor = 0
+    var left_ms = readers_ms
     while let goal = try beginShrink(floor: floor) {
-      outcome = try shrink(to: goal, readers_ms: readers_ms, goesOn)
-      if outcome != .needed { break }
+      if doReadersHoldRoom(below: goal) {
+        withRole { _ in _ = space.allowAll() }
+        guard goesOn() else { return .stopped }
+        if left_ms > 0 {
+          usleep(20_000)
+          left_ms -= 20
+          continue
+        }
+        outcome = .held
+      } else {
+        outcome = try shrink(to: goal, readers_ms: outcome == .held ? 0 : readers_ms, goesOn)
+        if outcome != .needed { break }
+      }
       // Overflow values cannot use scattered free pages. Retry with half of the reduction.
       floor = withRole { _ in (goal + space.pages) / 2 }
     }
-    return report(outcome)
+    return outcome
+  }
+
+  /// Whether the tail's live pages do not fit below `goal`, while readers keep pages from being reused.
+  private func doReadersHoldRoom(below goal: Int) -> Bool {
+    withRole { writer in
+      !writer.reclaimer.waitsOnly(for: writer.checkpoints.durable, writer.checkpoints.inFlight)
+        && space.liveCount(from: goal) > space.available
+    }
   }
 
   private func shrink(
