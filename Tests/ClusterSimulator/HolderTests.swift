@@ -20,6 +20,10 @@ private struct Holders {
     }
     var options = cluster.options
     (options.heartbeat_ms, options.election_ms, options.second_ns) = (100, 1_000, 1_000_000_000)
+    // The random runs' tiny messages would replicate steady writes late and in bursts, between which a lease is useful.
+    let server = ConsensusOptions()
+    (options.messageBytesMax, options.messagesInFlightMax) = (server.messageBytesMax, server.messagesInFlightMax)
+    options.uncommittedBytesMax = server.uncommittedBytesMax
     for member in cluster.members {
       member.scriptedOptions = options
       member.disk_ns = 500_000...500_000
