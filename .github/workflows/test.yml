@@ -34,6 +34,7 @@ jobs:
       # The workspace belongs to the runner's user, and the build reads the commit as root.
       - name: Trust the checkout
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make lint
       - run: make test
       - name: Check for compiler warnings
         run: .ci/warnings .build-logs
