@@ -181,7 +181,7 @@ extension Flag {
     "log-outputs", .text, "default", aliases: ["log-output"],
     "Comma-separated log destinations: default (stderr), stderr, stdout or file paths.")
   static let logFormat = Flag(
-    "log-format", .text, "console", "Log format: console for plain text, or json for one object per line, as in etcd.",
+    "log-format", .text, "console", "Log format: console for plain text, or json for one object per line.",
     traits: .defaultWhenEmpty)
   static let logger = Flag(
     "logger", .text, "console", "Sets the default of --log-format: zap selects json, capnslog console.",

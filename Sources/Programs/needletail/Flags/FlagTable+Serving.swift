@@ -138,7 +138,8 @@ extension FlagTable {
         "Log and count commits that take longer than this.", traits: .defaultWhenZero),
       Flag(
         "warning-unary-request-duration", nanoseconds: \.slowRequest_ns,
-        aliases: ["experimental-warning-unary-request-duration"], "Log requests that take longer than this.",
+        aliases: ["experimental-warning-unary-request-duration"],
+        "Log requests that take longer than this. Each reactor logs up to 10 gets, 10 writes and 10 others a second.",
         traits: .defaultWhenZero),
       Flag(
         "compaction-batch-limit", integer: \.node.apply.removalRows, in: 1...1 << 30,
