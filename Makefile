@@ -107,6 +107,7 @@ install-lib: ## Install the files of `make lib` (PREFIX=/usr/local)
 	packaging/install-lib $(LIB) $(PREFIX) $(DESTDIR)
 
 deb: static ## Build a Debian package in .build-static
+	@bash .ci/dependencies deb
 	packaging/deb .build-static/release .build-static
 
 image: $(if $(PROGRAMS),,static) ## Build a container image as .build-image/needletail.tar, and test it under runc (PROGRAMS=dir skips the build)

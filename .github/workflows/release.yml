@@ -19,7 +19,7 @@ jobs:
     steps:
       # The targets install the other packages.
       - name: Install make
-        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends make dpkg-dev
+        run: apt-get update -qq && apt-get install -y -qq --no-install-recommends make
       - uses: actions/checkout@v6
         with:
           persist-credentials: false

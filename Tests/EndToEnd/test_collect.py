@@ -1,5 +1,6 @@
 """packaging/collect in a tiny checkout, with stubs of the files that `make deb image wheel` builds."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -43,13 +44,16 @@ def test_checksums_cover_the_three_files_of_the_tagged_version(checkout: Path) -
 
 
 @pytest.mark.parametrize("fault, message", [
-    ("version", "have version 1.2.3"), ("modified", "unmodified checkout"), ("commit", "unmodified checkout"), ("wheel", "make deb image wheel")])
+    ("version", "have version 1.2.3"), ("modified", "unmodified checkout"), ("commit", "unmodified checkout"),
+    ("wheel", "is missing"), ("old", "is older")])
 def test_files_that_do_not_match_the_tag_are_rejected(checkout: Path, fault: str, message: str) -> None:
     if fault == "commit":
         git(checkout, "commit", "--quiet", "--allow-empty", "-m", "Later")
     build(checkout, " with changes" * (fault == "modified"))
     if fault == "wheel":
         (checkout / WHEEL).unlink()
+    if fault == "old":
+        os.utime(checkout / DEB, (0, 0))
     done = collect(checkout, "v1.2.4" if fault == "version" else "v1.2.3")
     assert done.returncode == 1 and message in done.stderr, done.stderr
     assert not (checkout / "release").exists()
