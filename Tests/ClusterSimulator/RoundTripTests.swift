@@ -53,7 +53,7 @@ private struct Distant {
 }
 
 struct RoundTripTests {
-  /// docs/operate/cluster.md has this table.
+  /// docs/operate/read-modes.md has this table.
   @Test(arguments: seeds(1)) func callsTakeTheDocumentedRoundTrips(seed: UInt64) throws {
     #expect(try Distant(seed, members: 3).table() == [1, 1, 1, 1])
     #expect(try Distant(seed, members: 5).table() == [1, 1, 1, 2])
