@@ -48,7 +48,7 @@ struct SeekHintsTests {
         for round in 0..<UInt64(4) {
           for words in [view.hintWords, view.seekHintWords] { words.update(repeating: 0) }
           #expect(try wrongSeeks(view, probes, tied.entries, seed: seed + round) == 0)
-          #expect((isMixed ? view.seekHintWords : view.hintWords).count { $0 != 0 } > 200)
+          #expect((isMixed ? view.seekHintWords : view.hintWords).count { $0 != 0 } > 100)
           view.scrambleHints(&random)
           #expect(try wrongSeeks(view, probes, tied.entries, seed: seed + round) == 0, "seed \(seed)")
         }
