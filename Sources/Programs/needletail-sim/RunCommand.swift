@@ -101,7 +101,10 @@ struct RunCommand: ParsableCommand {
   /// A short run may miss some faults and events. A long run that misses any has incomplete coverage, and fails.
   private func isCovered(_ faults: FaultCounts, _ coverage: CoreCoverage) -> Bool {
     var missing = seeds >= 300 ? faults.missing.map(\.name) + coverage.missingSteps : []
-    if seeds >= 10_000 { missing += coverage.missingTransitions }
+    // Some transitions need two rare faults in a row, which runs shorter than the default seldom have.
+    if seeds >= 10_000, options.settings.seconds >= ClusterSettings().seconds {
+      missing += coverage.missingTransitions
+    }
     if !missing.isEmpty { print("never occurred: \(missing.joined(separator: ", ")). Fault coverage is incomplete") }
     return missing.isEmpty
   }
