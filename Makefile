@@ -146,7 +146,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 
 # Debian packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature
-	@echo "make test: about 16 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
+	@echo "make test: about 12 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
 	@$(prepare-tests)
 	@TEST_TIER=short .ci/stages --jobs 3 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
@@ -262,7 +262,7 @@ build-bench: build ## Build needletail-bench too
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
 
-figures: ## Measure the published figures, as root and in about 35 minutes, and rewrite README and docs (ONLY=name,name; AGAIN=1; PROGRAMS=dir; ETCD=file)
+figures: ## Measure the published figures, as root and in about 40 minutes, and rewrite README and docs (ONLY=name,name; AGAIN=1; PROGRAMS=dir; ETCD=file)
 	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(AGAIN),--again) \
 		$(if $(PROGRAMS),--programs '$(PROGRAMS)') $(if $(ETCD),--etcd '$(ETCD)')
 

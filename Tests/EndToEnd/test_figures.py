@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -148,24 +149,57 @@ def engine_rows(checkout: Path, name: str, speeds: dict[str, dict[str, int]], te
     (checkout / f"perf/results/{name}.jsonl").write_text("\n".join([header, *map(json.dumps, rows)]) + "\n")
 
 
-def test_headline_names_the_worst_shape_with_and_without_huge_pages(checkout: Path) -> None:
-    engine_rows(checkout, "shapes", {"a": {"lmdb": 10, "backend": 30, "small-pages": 9}, "b": {"lmdb": 20, "backend": 40, "small-pages": 30}})
-    replace(checkout / "README.md", "figure: puts", "figure: headline")
-    assert figures(checkout, "--render").returncode == 0
-    huge, small = (checkout / "README.md").read_text().split("Without huge pages")
-    assert "2.0× (`b`, the worst) to 3.0×" in huge and "0.9× (`a`, the worst) to 1.5×" in small
+def cells(checkout: Path, page: str, figure: str) -> list[list[str]]:
+    """Renders the figure alone on the page, and returns its rows without the head."""
+    (checkout / page).write_text(f"<!-- figure: {figure} -->\n<!-- /figure -->\n")
+    done = figures(checkout, "--render")
+    assert done.returncode == 0, done.stderr
+    return [line[2:-2].split(" | ") for line in (checkout / page).read_text().splitlines() if line.startswith("|")][2:]
+
+
+def test_headline_has_the_worst_shape_and_page_size(checkout: Path) -> None:
+    engine_rows(checkout, "shapes", {"a": {"lmdb": 10, "backend": 30, "small-pages": 12}, "b": {"lmdb": 20, "backend": 25, "small-pages": 22}})
+    assert cells(checkout, "README.md", "headline")[0][2:] == ["22.0", "LMDB: 20.0"]
 
 
 def test_reads_from_disk_are_compared_with_the_fastest_configuration(checkout: Path) -> None:
-    engine_rows(checkout, "first", {"a": {"lmdb": 10, "backend": 30}, "b": {"lmdb": 20, "backend": 30}}, "getfirst")
-    engine_rows(checkout, "uncached", {"get": {"lmdb": 5, "lmdb-nordahead": 10, "rocksdb": 80, "backend": 40}}, by="test")
-    engine_rows(checkout, "larger-than-memory", {"full": {"lmdb": 100, "lmdb-nordahead": 1, "backend": 50}}, by="test")
-    replace(checkout / "README.md", "figure: puts", "figure: cold-headline")
-    replace(checkout / "docs/performance.md", "figure: gets", "figure: uncached")
-    assert figures(checkout, "--render").returncode == 0
-    first, disk = (checkout / "README.md").read_text().split("Reads from disk")
-    assert "1.5× (`b`, the worst) to 3.0×" in first and "0.5× (records in a full scan, the worst) to 4.0×" in disk
-    assert "| gets | 40.0 | 5.00 | 10.0 | 80.0 | 0.500× " in (checkout / "docs/performance.md").read_text()
+    engine_rows(checkout, "uncached", {"full": {"lmdb": 5, "lmdb-nordahead": 80, "rocksdb": 160, "backend": 40}}, by="test")
+    engine_rows(checkout, "larger-than-memory", {"get": {"lmdb": 10, "lmdb-nordahead": 1, "backend": 9}}, by="test")
+    usual, worst = cells(checkout, "README.md", "headline")[-2:]
+    assert usual[2:] == ["9.00", "LMDB: 10.0"] and worst[2:] == ["40.0", "LMDB: 80.0"] and "full scan" in worst[0]
+    assert cells(checkout, "docs/performance.md", "uncached")[0][-1].startswith("0.250× ")
+
+
+def network_rows(checkout: Path) -> None:
+    """Gives each published measurement latencies that tell its settings apart."""
+    def latencies(milliseconds: float) -> dict:
+        return {"latency_hdr": histogram([milliseconds * 1e6] * 1_000), "saturated": False, "missed_rate": False}
+
+    engine_rows(checkout, "first", {"a": {"backend": 1}})
+    path = checkout / "perf/results/network.jsonl"
+    header, *rows = map(json.loads, path.read_text().splitlines())
+    for row in rows:
+        [puts] = [one for one in row["by_operation"] if one["beside"]]
+        doublings = (row["members"] == 5) + 2 * (row["server"] == "etcd") + 3 * (puts["target_per_s"] > 10) - ("=all" in row["flags"])
+        row |= latencies(20.05 * 2**doublings if row["endpoint"] != "leader" else 2)
+        puts |= latencies(6)
+    path.write_text("".join(json.dumps(line) + "\n" for line in [header, *rows]))
+
+
+def test_network_latencies_are_in_round_trips_by_mode_size_and_put_rate(checkout: Path) -> None:
+    network_rows(checkout)
+    table = {(line[0].partition(" 3.")[0], line[1]): line[2:] for line in cells(checkout, "docs/performance.md", "network")
+             if "serializable" not in line[0]}
+    numbers = {row: [float(word.strip("()")) for cell in line for word in cell.split()] for row, line in table.items()}
+    assert numbers["Needletail", "follower"] == pytest.approx([1, 2, 1, 2, 8, 16, 0.3, 0.3], rel=0.01)
+    assert [numbers[row][0] for row in [("Needletail", "leader"), ("Needletail, `--read-leases=all`", "follower"), ("etcd", "follower")]] \
+        == pytest.approx([0.1, 0.5, 4], rel=0.01)
+
+
+def test_headline_has_a_follower_of_three_members_beside_rare_puts(checkout: Path) -> None:
+    network_rows(checkout)
+    *_, ours, theirs = cells(checkout, "README.md", "headline")[2]
+    assert [float(number) for number in re.findall(r"([\d.]+) ms", ours + theirs)] == pytest.approx([20, 10, 80], rel=0.01)
 
 
 def test_a_short_and_a_long_run_from_disk_have_a_line_each(checkout: Path) -> None:

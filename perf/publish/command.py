@@ -6,11 +6,13 @@ import re
 import sys
 from pathlib import Path
 
+from .headline import headline
 from .measure import check_report, measure, newest_etcd, prepare, sources, write_report
 from .picture import picture
 from .results import PICTURE, ROOT, FigureError, Unpublishable, mixed_commits
-from .tables import FIGURES
+from .tables import TABLES
 
+FIGURES = TABLES | {"headline": headline}
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
 
 

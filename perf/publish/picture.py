@@ -4,16 +4,12 @@ from html import escape
 from typing import NamedTuple
 
 from .results import PICTURED, Row, Unpublishable, load, percentile, where
-from .tables import latency, rate, speed
+from .tables import PICTURED_SERVERS, latency, rate, speed
 
 WIDTH, LINE, BAR_LEFT, BAR_WIDTH = 400, 19, 214, 124
 STYLE = """text { font: 13px system-ui, sans-serif; fill: #14110c } .title { font-weight: 600 } .label { text-anchor: end }
 .note { font-size: 12px; fill: #50565e } .other { fill: #8a8f98 } .ours { fill: #2450c8 } .page { fill: #fff }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } .note { fill: #aab2bc } .ours { fill: #5585fa } .page { fill: #0d1117 } }"""
-SERVERS = {
-    "etcd": "etcd, gRPC", "valkey": "Valkey", "needletail gRPC": "Needletail, gRPC", "needletail TCP": "Needletail, native protocol",
-    "needletail Unix socket": "Needletail, native, Unix socket", "needletail local": "Needletail, local read",
-}
 ENGINES = {"rocksdb": "RocksDB", "lmdb": "LMDB", "small-pages": "Needletail, no huge pages", "backend": "Needletail"}
 
 
@@ -47,7 +43,7 @@ def panel(title: str, bars: list[Bar]) -> list[str]:
 
 
 def picture() -> str:
-    servers = [Bar(title, percentile(rows, 50) or 0, latency(rows, [50])) for title, rows in results(PICTURED, SERVERS).items()]
+    servers = [Bar(title, percentile(rows, 50) or 0, latency(rows, [50])) for title, rows in results(PICTURED, PICTURED_SERVERS).items()]
     engines = [Bar(title, speed(rows), rate(rows)) for title, rows in results("engine", ENGINES).items()]
     lines = [
         *panel("Server: median time of a get (shorter is better)", servers),

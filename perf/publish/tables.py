@@ -15,6 +15,10 @@ SYSTEMS = {
     "lmdb": "LMDB", "lmdb-nordahead": "LMDB without read-ahead",
     "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "etcd": "etcd {}", "valkey": "Valkey {}",
 }
+PICTURED_SERVERS = {
+    "etcd": "etcd, gRPC", "valkey": "Valkey", "needletail gRPC": "Needletail, gRPC", "needletail TCP": "Needletail, native protocol",
+    "needletail Unix socket": "Needletail, native, Unix socket", "needletail local": "Needletail, local read",
+}
 # The titles of an engine's tests. Other names appear as they are.
 TESTS = {
     "get": "gets", "getfresh": "gets, one transaction each", "multiget": "keys in batches of 16", "scan100": "records in scans of 100",
@@ -258,26 +262,57 @@ def duplicates() -> str:
         ["size of the file", *(cell(own, "file_bytes") for own in columns.values())]])
 
 
-def span(ratios: dict[str, float]) -> str:
-    worst = min(ratios, key=lambda case: ratios[case])
-    return f"{ratios[worst]:.1f}× ({worst}, the worst) to {max(ratios.values()):.1f}×"
+def get_latency() -> str:
+    rows = where(load(PICTURED), test="get")
+    return table(rows, ["one client's gets", "p50, p99"], (
+        [title, latency(own)] for label, title in PICTURED_SERVERS.items() if (own := where(rows, label=label))))
 
 
-def headline() -> str:
-    huge, small = (shape_ratios("shapes", label, "get") for label in ("backend", "small-pages"))
-    return (f"On {len(huge)} shapes of keys, warm embedded gets have {span(huge)} LMDB's throughput.\n"
-            f"Without huge pages, as on Debian 12's kernel, they have {span(small)}.")
+def by_mode(rows: list[Row]) -> dict[str, list[Row]]:
+    """Groups a cluster's results by their system and read mode, in the order of the matrix."""
+    def title(row: Row) -> str:
+        system = f"etcd {row['version']}" if row["server"] == "etcd" else "Needletail"
+        return ", ".join(distinct([system, row["flags"] and f"`{row['flags']}`", "serializable" * (row["reads"] == "serializable")]))
+
+    return grouped(sorted(rows, key=lambda row: row["header"]["labels"].index(row["label"])), title)
 
 
-def cold_headline() -> str:
-    """Each read from disk is compared with the read-ahead setting of LMDB that suits it best."""
-    disk: dict[str, list[float]] = {}
-    for name in FROM_DISK:
-        for title, group in by_horizon(load(name)).items():
-            disk.setdefault(title, []).append(speed(where(group, label="backend")) / speed(fastest(group, "lmdb")))
-    worst = {title: min(ratios) for title, ratios in disk.items()}
-    return (f"A new process's first gets have {span(shape_ratios('first', 'backend', 'getfirst'))}.\n"
-            f"Reads from disk have {span(worst)}, against LMDB's better read-ahead setting.")
+def by_put_rate(rows: list[Row]) -> list[list[Row]]:
+    """The results beside rare puts, and then those beside frequent ones."""
+    def put_rate(row: Row) -> str:
+        return str(background([row])[0]["target_per_s"])
+
+    return list(grouped(sorted(rows, key=lambda row: float(put_rate(row))), put_rate).values())
+
+
+def round_trips(rows: list[Row], percent: int, rtt_ns: int) -> str:
+    if is_saturated(rows):
+        return "saturated"
+    return f"{value / rtt_ns:.2f}" if (value := percentile(rows, percent)) else "–"
+
+
+def network() -> str:
+    """Members at equal distances. A cell has the result of three members, and that of five in parentheses."""
+    def cell(own: list[Row], percent: int, load_of: Callable[[list[Row]], list[Row]] = list) -> str:
+        three, five = (round_trips(load_of(where(own, members=members)), percent, rows[0]["rtt_ns"]) for members in (3, 5))
+        return f"{three} ({five})"
+
+    def line(endpoint: str, title: str, own: list[Row]) -> list[str]:
+        rare, frequent = by_put_rate(own)
+        return [title, endpoint, cell(rare, 50), cell(rare, 99), cell(frequent, 50), cell(frequent, 50, background)]
+
+    rows = where(load("network"), sites=None)
+    rare, frequent = (f"{background(own)[0]['target_per_s']:,.0f} puts/s" for own in by_put_rate(rows))
+    head = [f"round trips of {rows[0]['rtt_ns'] / 1e6:g} ms", "gets at the", f"get p50, {rare}", f"get p99, {rare}", f"get p50, {frequent}",
+            f"put p50, {frequent}"]
+    return table(rows, head, (
+        line(endpoint, title, own) for endpoint in ("leader", "follower") for title, own in by_mode(where(rows, endpoint=endpoint)).items()))
+
+
+def distant_member() -> str:
+    rows = by_put_rate([row for row in load("network") if row.get("sites")])[0]
+    head = [f"beside {background(rows)[0]['target_per_s']:,.0f} puts/s", "get at the distant member: p50, p99", "put at the leader: p50"]
+    return table(rows, head, ([title, latency(own), latency(background(own), [50])] for title, own in by_mode(rows).items()))
 
 
 def thresholds() -> str:
@@ -287,8 +322,8 @@ def thresholds() -> str:
         [name, *(digits(one[field]) if one[field] else "0" for field in fields)] for name, one in costs.items()))
 
 
-FIGURES: dict[str, Callable[[], str]] = {
-    "latency": lambda: conditions(load(PICTURED)), "headline": headline, "cold-headline": cold_headline, "machine": lambda: origin(load(PICTURED)[0]["header"]),
+TABLES: dict[str, Callable[[], str]] = {
+    "latency": get_latency, "machine": lambda: origin(load(PICTURED)[0]["header"]), "network": network, "distant-member": distant_member,
     **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     "kubernetes-writes": kubernetes_writes, "cold-ranges": cold_ranges,
