@@ -48,6 +48,10 @@ FOREIGN_FLAGS = {
     "--control-plane",  # kubeadm
     "--patches",  # kubeadm
     "--for-run",  # python -m needletail convert
+    "--no-parallel",  # swift test
+    "--check",  # sha256sum
+    "--ignore-missing",  # sha256sum
+    "--silent",  # curl
     "--stdio",  # perf report
     "--simplified",  # swift demangle
 }
