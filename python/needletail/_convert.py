@@ -10,9 +10,9 @@ from typing import Any
 
 from ._copy import Entry, append_all
 from ._engine import Transaction
-from ._environment import copy_mode
 from ._errors import Error, IncompatibleError, InvalidError
 from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
+from ._permissions import Permissions, directory_permissions, file_permissions
 from ._progress import Progress
 from ._staging import new_database, sync
 from ._trees import MAIN_TREE, MARKS, Flags, list_database
@@ -148,15 +148,17 @@ def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
 
 
 @contextlib.contextmanager
-def directory_made(path: str) -> Iterator[None]:
-    """Create the directory and its ancestors, and remove those again if the block raises."""
+def directory_made(path: str, permissions: Permissions | None = None) -> Iterator[None]:
+    """Create the directory and its ancestors, and remove those again if the block raises. Ancestors get the default mode."""
     if not path or os.path.isdir(path):
         yield
         return
     parent = os.path.dirname(path.rstrip(os.sep))
     with directory_made(parent):
-        os.mkdir(path)
+        os.mkdir(path, 0o700 if permissions else 0o777)
         try:
+            if permissions:
+                permissions.apply(path)
             sync(parent or os.curdir)
             yield
         except BaseException:
@@ -179,8 +181,9 @@ def convert(old: str, new: str, for_run: bool) -> tuple[str, int]:
     is_in_place = os.path.exists(beside := os.path.join(new, LMDB_FILE)) and os.path.samefile(beside, old_file)
     with (
         open_source(old_file) as source,
-        directory_made(os.path.dirname(file)),
-        new_database(new, name if subdir else None, copy_mode(old_file), is_in_place) as target,
+        directory_made(os.path.dirname(file), directory_permissions(old) if os.path.isdir(old) else None),
+        new_database(new, name if subdir else None, 0o600, is_in_place) as target,
         target.begin(write=True) as txn,
     ):
+        file_permissions(old_file, os.path.dirname(file) or os.curdir).apply(target.path())
         return file, copy_databases(source, txn, for_run)

@@ -9,6 +9,7 @@ import sys
 import lmdb
 import needletail
 import pytest
+from needletail import _convert
 from needletail._trees import DATABASE_RECORD
 from test_copy import contents
 
@@ -108,3 +109,75 @@ def test_other_input_is_explained(tmp_path):
 def test_py_lmdb_is_needed(tmp_path):
     (tmp_path / "lmdb.py").write_text("raise ImportError('absent')")
     assert "pip install lmdb" in convert(create(tmp_path / "old", {None: {}}), "new", cwd=tmp_path).stderr
+
+
+def mode_of(path):
+    return oct(path.stat().st_mode & 0o7777)
+
+
+def create_with_modes(path, directory_mode, file_mode):
+    create(path, {None: {b"k": b"v"}})
+    (path / "data.mdb").chmod(file_mode)
+    path.chmod(directory_mode)
+    return path
+
+
+@pytest.mark.parametrize(("directory", "file", "umask"), [
+    (0o700, 0o644, 0o022), (0o755, 0o600, 0o022), (0o750, 0o640, 0), (0o2770, 0o660, 0o022), (0o755, 0o644, 0o077)], ids=oct)
+@pytest.mark.parametrize(("options", "name"), [([], "data.ntdb"), (["--for-run"], "data.mdb")])
+def test_the_new_database_has_the_modes_of_the_old(tmp_path, directory, file, umask, options, name):
+    old, new = create_with_modes(tmp_path / "old", directory, file), tmp_path / "parent/new"
+    assert convert(old, f"{new}/", *options, umask=umask).returncode == 0
+    assert [mode_of(path) for path in (new.parent, new, new / name)] == [oct(0o777 & ~umask), oct(directory), oct(file)]
+
+
+@pytest.mark.parametrize(("mode", "expected"), [(0o600, 0o600), (0o660, 0o660), (0o644, 0o644), (0o400, 0o600)], ids=oct)
+def test_a_single_file_keeps_its_mode(tmp_path, mode, expected):
+    create(tmp_path / "old", {None: {b"k": b"v"}}, subdir=False).chmod(mode)
+    assert convert("old", "new", cwd=tmp_path, umask=0o022).returncode == 0
+    assert mode_of(tmp_path / "new") == oct(expected)
+
+
+@pytest.mark.parametrize(("directory", "expected"), [(0o700, 0o600), (0o750, 0o640), (0o755, 0o644)], ids=oct)
+@pytest.mark.parametrize(("source", "target"), [("old", "public"), ("old/data.mdb", "public/data.ntdb")])
+def test_a_public_directory_keeps_its_mode_and_exposes_nothing(tmp_path, directory, expected, source, target):
+    create_with_modes(tmp_path / "old", directory, 0o644)
+    (public := tmp_path / "public").mkdir()
+    public.chmod(0o755)
+    assert convert(source, target, cwd=tmp_path, umask=0o022).returncode == 0
+    assert (mode_of(public), mode_of(public / "data.ntdb")) == (oct(0o755), oct(expected))
+
+
+def test_a_private_database_is_private_throughout(tmp_path):
+    """An audit hook lists the modes before each file operation of the command."""
+    create_with_modes(tmp_path / "old", 0o700, 0o600)
+    program = """if True:
+        import os, runpy, sys
+        def show(event, _):
+            if event in ("open", "os.mkdir", "os.chown", "os.chmod", "os.link", "os.rename", "os.remove", "os.rmdir"):
+                for directory, _, names in os.walk("new"):
+                    for path in [directory, *(os.path.join(directory, name) for name in names)]:
+                        print("mode", oct(os.stat(path).st_mode & 0o777), path)
+        sys.addaudithook(show)
+        runpy.run_module("needletail", run_name="__main__")"""
+    printed = subprocess.check_output([sys.executable, "-c", program, "convert", "old", "new"], cwd=tmp_path, umask=0, text=True)
+    assert re.search(r"new/needletail-partial-\w+/data$", printed, re.M)
+    assert set(re.findall(r"^mode (\w+)", printed, re.M)) == {"0o700", "0o600"}
+
+
+@pytest.mark.parametrize("may_assign", [True, False])
+def test_no_other_group_gains_access(tmp_path, monkeypatch, may_assign):
+    def refuse(*_):
+        raise PermissionError
+
+    groups = {os.getegid() + 1} if os.geteuid() == 0 else set(os.getgroups()) - {os.getegid()}
+    if not groups:
+        pytest.skip("needs root")
+    old, new, group = create_with_modes(tmp_path / "old", 0o770, 0o660), tmp_path / "new", min(groups)
+    for path in (old, old / "data.mdb"):
+        os.chown(path, -1, group)
+    if not may_assign:
+        monkeypatch.setattr(os, "chown", refuse)
+    _convert.convert(str(old), str(new), for_run=False)
+    found = [(mode_of(path), path.stat().st_gid == group) for path in (new, new / "data.ntdb")]
+    assert found == ([("0o770", True), ("0o660", True)] if may_assign else [("0o700", False), ("0o600", False)])
