@@ -36,7 +36,8 @@ spec:
     matchLabels: {app.kubernetes.io/name: needletail-replica}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: needletail-replica}
+      # The network policy of kubernetes.yaml admits only pods with the second label.
+      labels: {app.kubernetes.io/name: needletail-replica, needletail-client: "true"}
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "2381"}
     spec:
       automountServiceAccountToken: false

@@ -26,6 +26,31 @@ spec:
   ports:
     - {name: client, port: 2379, targetPort: client}
 ---
+# Has an effect only if the cluster's network plugin enforces network policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: needletail
+  labels: {app.kubernetes.io/name: needletail}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: needletail}
+  policyTypes: [Ingress]
+  ingress:
+    # Clients in this namespace, and the members.
+    - ports: [{port: 2379}]
+      from:
+        - podSelector:
+            matchLabels: {needletail-client: "true"}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: needletail}
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: needletail}
+    # Metrics and health checks, from anywhere.
+    - ports: [{port: 2381}]
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -22,7 +22,7 @@ from launcher import etcd as debian_etcd
 
 pytestmark = pytest.mark.soak
 COLLECTIONS = {"Service": "services", "StatefulSet": "statefulsets", "PodDisruptionBudget": "poddisruptionbudgets",
-               "Deployment": "deployments", "Secret": "secrets"}
+               "Deployment": "deployments", "Secret": "secrets", "NetworkPolicy": "networkpolicies"}
 
 
 @pytest.fixture(scope="module", autouse=True)

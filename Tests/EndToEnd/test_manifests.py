@@ -223,6 +223,45 @@ def test_pods_can_find_each_other_before_they_are_ready() -> None:
         assert selector == specification["template"]["metadata"]["labels"]
 
 
+def pod_labels(kind: str, manifest: str = "kubernetes.yaml") -> dict[str, str]:
+    [workload] = kubernetes_objects(kind, manifest)
+    return workload["spec"]["template"]["metadata"]["labels"]
+
+
+def admitted_ports(labels: dict[str, str] | None) -> set[str]:
+    """The names of a member's ports that a pod of its namespace can reach. None stands for any source outside the namespace."""
+    [policy], [stateful_set] = kubernetes_objects("NetworkPolicy"), kubernetes_objects("StatefulSet")
+    assert (policy["spec"]["podSelector"], policy["spec"]["policyTypes"]) == ({"matchLabels": pod_labels("StatefulSet")}, ["Ingress"])
+    [container] = stateful_set["spec"]["template"]["spec"]["containers"]
+    names = {port["containerPort"]: port["name"] for port in container["ports"]}
+
+    def matches(source: dict[str, Any]) -> bool:
+        assert list(source) == ["podSelector"] and list(source["podSelector"]) == ["matchLabels"], "this test knows no other selector"
+        return labels is not None and source["podSelector"]["matchLabels"].items() <= labels.items()
+
+    # In Kubernetes, an absent or empty list matches everything.
+    rules = [rule for rule in policy["spec"]["ingress"] if not rule.get("from") or any(map(matches, rule["from"]))]
+    return {names[number] for rule in rules for number in [port["port"] for port in rule.get("ports", [])] or names}
+
+
+def test_network_policy_admits_only_members_and_labelled_clients() -> None:
+    assert admitted_ports(pod_labels("StatefulSet")) == {"client", "peer", "metrics"}
+    for client in ({"app": "shop", "needletail-client": "true"}, pod_labels("Deployment", REPLICAS)):
+        assert admitted_ports(client) == {"client", "metrics"}
+    for stranger in ({}, {"app.kubernetes.io/name": "shop"}, {"needletail-client": "false"}, None):
+        assert admitted_ports(stranger) == {"metrics"}
+
+
+@pytest.mark.parametrize("members", [pod_containers], ids=["kubernetes"], indirect=True)
+def test_the_port_that_admits_everyone_serves_no_keys(members: list[Member]) -> None:
+    start_all(members)
+    port, _ = members[0].container.probes["readiness"]
+    for method, path, body, status in [("GET", "/metrics", None, 200), ("POST", "/v3/kv/range", '{"key": "AA=="}', 404)]:
+        with contextlib.closing(http.client.HTTPConnection(members[0].host.address, port, timeout=20)) as connection:
+            connection.request(method, path, body)
+            assert connection.getresponse().status == status
+
+
 @pytest.mark.parametrize(("kind", "manifest"), [("StatefulSet", "kubernetes.yaml"), ("Deployment", REPLICAS)])
 def test_pods_direct_prometheus_to_their_metrics_port(kind: str, manifest: str) -> None:
     [workload] = kubernetes_objects(kind, manifest)
