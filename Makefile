@@ -53,7 +53,7 @@ endif
 .PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
         wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
         test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
-        test-mixed-python test-repeat search list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
+        test-released-manual test-mixed-python test-repeat search list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
 
 # $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
 describe = awk -F ':.*\#\# ' 'BEGIN { print "$(1)" } /^($(2)):.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -159,9 +159,9 @@ test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, o
 	@TEST_TIER=long MARKS='not smoke' .ci/stages --jobs 2 $@ \
 	  build-tests build build-released lib:build test-unit:build-tests \
 	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
-	  test-mixed-python:build-released,build-test-lib test-python:build-test-lib \
+	  test-mixed-python:build-released,build-test-lib test-python:build-test-lib test-released-manual:build-test-lib,test-swift-api \
 	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces,test-mixed-python \
-	  test-speed:test-end-to-end,test-python
+	  test-speed:test-end-to-end,test-python,test-released-manual
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
 # The mutants are compiled in, and are off unless NEEDLETAIL_MUTANT names one.
@@ -175,7 +175,7 @@ build-test-lib: deps-basic build-tests
 	$(call install-wheel,.build-test/python/dist,.build-test/python/site)
 
 build-released: deps-basic
-	.ci/previous-release 0.6.0
+	.ci/previous-release 0.7.0
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
 	$(UNIT_TESTS) --tier $(TEST_TIER) --filter '$(FILTER)' --skip '$(SKIP)'
@@ -201,7 +201,7 @@ test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without
 test-smoke: deps-basic build-tests build-test-lib ## Run one end-to-end test of each feature
 	$(END_TO_END) -m smoke --numprocesses=2 --programs=$(TESTED) --tools=$(TESTED)
 
-test-released: test-released-data test-interfaces test-swift-api ## Test compatibility with all releases: the next three targets
+test-released: test-released-data test-interfaces test-swift-api test-released-manual ## Test compatibility with all releases: the next four targets
 
 test-released-data: build-test-lib ## Open the data of every release
 	Tests/Released/check-data.sh $(TESTED)
@@ -210,6 +210,7 @@ test-released-data: build-test-lib ## Open the data of every release
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.4.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.5.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.6.0/check.py $(TESTED) .build-test/lib
+	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.7.0/check.py $(TESTED)
 
 test-interfaces: deps-basic build build-tests ## Use every released flag, command, metric and route
 	mkdir -p .build-test/programs
@@ -223,13 +224,19 @@ test-swift-api: deps-basic build-tests ## Compare the Swift API with every relea
 	Tests/Released/consumer/run.sh . $(TESTED)/needletail .build-consumer
 	Tests/Embedding/run.sh $(TESTED)/needletail .build-consumer
 	Tests/Released/0.6.0/check-tables.sh . .build-consumer
+	Tests/Released/0.7.0/check-tables.sh . .build-consumer
+
+# Not concurrently with test-swift-api, whose build of the libraries it reuses.
+test-released-manual: build-test-lib ## Run the examples of the released manuals, and look for their flags and metrics
+	PYTHON=$(abspath $(PYTHON)) PYTHONPATH=$(CURDIR)/.build-test/python/site \
+	  Tests/Released/0.7.0/check-manual.sh $(TESTED) .build-test/lib .build-consumer
 
 test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each on a few inputs
 	Fuzz/build $(TESTED) .build-test/fuzz/needletail-fuzz -Onone
 	Fuzz/run .build-test/fuzz/needletail-fuzz .build-test/fuzz --runs 200
 
 # The previous release takes minutes to build, and only these tests run it.
-test-end-to-end: $(if $(SCRIPTS),$(if $(filter replica test_start safety test_mixed_versions test_old_directories test_store_format test_shared_files test_integer_databases,$(SCRIPTS)),build-released),build-released)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter replica test_start safety test_mixed_versions test_old_directories test_store_format test_shared_files,$(SCRIPTS)),build-released),build-released)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_local_reads test_large_writes test_bench_records,$(SCRIPTS)),lib),lib)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)

@@ -78,8 +78,9 @@ build-old-releases: deps-basic
 	.ci/previous-release 0.3.0
 	.ci/previous-release 0.4.0
 	.ci/previous-release 0.5.0
+	.ci/previous-release 0.6.0
 
-test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 to 0.5.0
+test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 to 0.6.0
 	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m release python/tests/test_release_0_3_0.py python/tests/test_previous_release.py
 	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
 

@@ -12,12 +12,13 @@ from typing import Any, Self
 import needletail
 
 ROOT = Path(__file__).resolve().parents[2]
-CURRENT, PREVIOUS = "current", "0.6.0"
+CURRENT, PREVIOUS = "current", "0.7.0"
 BUILDS = {
     "0.3.0": ROOT / ".build-released/d045a74",
     "0.4.0": ROOT / ".build-released/ae75d44",
     "0.5.0": ROOT / ".build-released/1b1ce00",
-    PREVIOUS: ROOT / ".build-released/00d08a5",
+    "0.6.0": ROOT / ".build-released/00d08a5",
+    PREVIOUS: ROOT / ".build-released/bee9342",
     CURRENT: ROOT / ".build-test/release",
 }
 

@@ -1,5 +1,5 @@
 """Processes of an earlier release and of this one share a database and take turns. `make test-mixed-python` runs these tests with
-the previous release, and `make test-old-releases` with 0.4.0 and 0.5.0.
+the previous release, and `make test-old-releases` with 0.4.0 to 0.6.0.
 
 NEEDLETAIL_SEED selects the edits and the steps, and NEEDLETAIL_KILLS sets the number of kills under load.
 """
@@ -22,7 +22,7 @@ BOTH = (OLD, CURRENT)
 SYNCERS = [(OLD, CURRENT, True), (OLD, CURRENT, False), (CURRENT, OLD, False)]
 each_syncer = pytest.mark.parametrize("old_version, writing, syncing, sync", [
     *((PREVIOUS, *syncer) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
-    *(pytest.param("0.5.0", *syncer, marks=pytest.mark.release) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
+    *(pytest.param(version, *syncer, marks=pytest.mark.release) for version in ("0.6.0", "0.5.0") for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
     # In 0.4.0, `sync()` does nothing unless the environment was opened with `sync=False`.
     *(pytest.param("0.4.0", *syncer, marks=pytest.mark.release) for syncer in SYNCERS),
 ])
@@ -97,7 +97,7 @@ class Database:
 ENDINGS = [Database.close, Database.exit, Database.kill, Database.kill_in_transaction]
 
 
-@pytest.fixture(params=[PREVIOUS, *(pytest.param(version, marks=pytest.mark.release) for version in ("0.5.0", "0.4.0"))])
+@pytest.fixture(params=[PREVIOUS, *(pytest.param(version, marks=pytest.mark.release) for version in ("0.6.0", "0.5.0", "0.4.0"))])
 def old_version(request):
     return request.param
 
@@ -225,7 +225,10 @@ def test_kills_under_load_lose_no_durable_commit_and_tear_no_read(database, tmp_
             assert set(acknowledged(durable)) <= set(writer("latest(env)"))
 
 
-@pytest.mark.parametrize("one, other", [(PREVIOUS, CURRENT), (CURRENT, PREVIOUS)])
+@pytest.mark.parametrize("one, other", [
+    (PREVIOUS, CURRENT), (CURRENT, PREVIOUS),
+    *(pytest.param(*pair, marks=pytest.mark.release) for pair in [("0.6.0", CURRENT), (CURRENT, "0.6.0")]),
+])
 def test_both_releases_edit_the_same_duplicates(tmp_path, one, other):
     with Process(one, "ledger", tmp_path / "db") as first, Process(other, "ledger", tmp_path / "db") as second:
         first('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"3"), txn.put(b"k", b"2"), txn.commit()]')
@@ -250,6 +253,7 @@ def test_release_0_5_0_neither_misreads_nor_loses_duplicates(tmp_path):
         assert new('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "2"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("flag", ["integerkey", "integerdup"])
 def test_release_0_6_0_neither_misreads_nor_loses_integers(tmp_path, flag):
     """docs/develop/python.md states each of these results."""

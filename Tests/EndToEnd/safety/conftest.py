@@ -1,7 +1,8 @@
 """Fixtures of the safety tests.
 
 Environment variables:
-  NEEDLETAIL_PREVIOUS_RELEASE  the server binary of release 0.6.0 (default: that of `.ci/previous-release 0.6.0`)
+  NEEDLETAIL_PREVIOUS_RELEASE  the server binary of release 0.7.0 (default: that of `.ci/previous-release 0.7.0`)
+  NEEDLETAIL_RELEASE_0_6_0     the server binary of release 0.6.0 (default: that of `.ci/previous-release 0.6.0`)
   NEEDLETAIL_RELEASE_0_5_0     the server binary of release 0.5.0 (default: that of `.ci/previous-release 0.5.0`)
   NEEDLETAIL_RELEASE_0_4_0     the server binary of release 0.4.0 (default: that of `.ci/previous-release 0.4.0`)
   NEEDLETAIL_RELEASE_0_3_0     the server binary of release 0.3.0 (default: that of `.ci/previous-release 0.3.0`)
@@ -20,14 +21,15 @@ from harness.ports import Ports
 from harness.servers import ROOT
 from harness.testbed import Node, Testbed
 
-PREVIOUS = "0.6.0"
+PREVIOUS = "0.7.0"
 # Each release's commit, and the environment variable that overrides its binary.
 RELEASES = {
     "0.2.0": ("406a44b", "NEEDLETAIL_RELEASE_0_2_0"),
     "0.3.0": ("d045a74", "NEEDLETAIL_RELEASE_0_3_0"),
     "0.4.0": ("ae75d44", "NEEDLETAIL_RELEASE_0_4_0"),
     "0.5.0": ("1b1ce00", "NEEDLETAIL_RELEASE_0_5_0"),
-    PREVIOUS: ("00d08a5", "NEEDLETAIL_PREVIOUS_RELEASE"),
+    "0.6.0": ("00d08a5", "NEEDLETAIL_RELEASE_0_6_0"),
+    PREVIOUS: ("bee9342", "NEEDLETAIL_PREVIOUS_RELEASE"),
 }
 # Odd, so that a sample does not always hit the same call of a repeated write and sync.
 STRIDE = int(os.environ.get("NEEDLETAIL_KILL_STRIDE") or 7)
@@ -87,7 +89,7 @@ def release_0_5_0() -> Path:
 
 @pytest.fixture(scope="session")
 def release_0_6_0() -> Path:
-    """The last release without integer databases. Once it is not `PREVIOUS`, a test that uses this needs the marker `release`."""
+    """The last release without integer databases. A test that uses this needs the marker `release`."""
     return released_server("0.6.0")
 
 
@@ -95,6 +97,11 @@ def versions_since(first: str) -> list[object]:
     """Parameters of a fixture. `make test-full` builds only the previous release, so the others get the marker `release`."""
     versions = itertools.dropwhile(lambda version: version != first, RELEASES)
     return [pytest.param(version, marks=[] if version == PREVIOUS else [pytest.mark.release]) for version in versions]
+
+
+@pytest.fixture(scope="session", params=versions_since("0.6.0"))
+def release_since_0_6_0(request: pytest.FixtureRequest) -> Path:
+    return released_server(request.param)
 
 
 @pytest.fixture(scope="session", params=versions_since("0.5.0"))

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.release
+
 
 def db(program: Path, *arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
     return subprocess.run([program, "db", *map(str, arguments)], input=stdin, capture_output=True, text=True, check=False)

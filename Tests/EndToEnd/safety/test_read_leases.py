@@ -1,4 +1,4 @@
-"""Linearizable reads under read leases, and while a cluster moves between this release and 0.6.0."""
+"""Linearizable reads under read leases, and while a cluster moves between this release and an earlier one."""
 
 import contextlib
 import itertools
@@ -50,11 +50,11 @@ def wait_until_all_read(nodes: list[Node], outcomes: Counter[str]) -> None:
 
 
 @pytest.mark.parametrize(("count", "flags"), [(5, []), (3, ["--experimental-lease-reads"]), (5, ["--experimental-lease-reads"])])
-def test_no_read_is_stale_during_upgrade_and_rollback(testbed: Testbed, release_0_6_0: Path, count: int, flags: list[str]) -> None:
+def test_no_read_is_stale_during_upgrade_and_rollback(testbed: Testbed, release_since_0_6_0: Path, count: int, flags: list[str]) -> None:
     testbed.flags += flags
-    nodes = testbed.bootstrap(count, release_0_6_0)
+    nodes = testbed.bootstrap(count, release_since_0_6_0)
     with reading_after_writes(nodes) as outcomes:
-        for program in (testbed.program, release_0_6_0):
+        for program in (testbed.program, release_since_0_6_0):
             for number, node in enumerate(nodes):
                 # A killed member leaves its promise in the term file.
                 node.kill()
@@ -156,6 +156,7 @@ def test_only_a_learner_with_all_serves_linearizable_reads(testbed: Testbed, mod
     assert "not supported for learner" in learner.call("kv/txn", {"success": [{"request_put": {"key": b"key"}}]}).error
 
 
+@pytest.mark.release
 def test_learner_rejects_linearizable_reads_while_its_leader_runs_0_6_0(testbed: Testbed, release_0_6_0: Path) -> None:
     (voter,) = testbed.bootstrap(1, release_0_6_0)
     learner = add_learner(testbed, voter)

@@ -6,17 +6,4 @@ set -euo pipefail
 [ $# -ge 1 ] && [ -d "$1" ] || { sed -n '2,4s/^# //p' "$0"; exit 2; }
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../consumer/common.sh"
-NEEDLETAIL=$(cd "$1" && pwd)
-export NEEDLETAIL
-prepare_package "${2:-$work}"
-cp -r --no-preserve=mode --preserve=timestamps "$here/tables/Package.swift" "$here/tables/Sources" "$package"
-build_package
-
-tar --zstd -xf "$here/data/stored.tar.zst" -C "$work" tables.db duplicates
-# The program exits with 0 even if it finds wrong rows.
-printed=$("$programs/tables" check "$work/tables.db" "$work/duplicates/data.ntdb")
-if [ "$printed" != ok ]; then
-  printf 'FAILED typed tables: %s\n0 passed, 1 failed\n' "$printed"
-  exit 1
-fi
-echo "1 passed, 0 failed"
+check_tables "$here" "$1" "${2:-$work}" tables.db duplicates/data.ntdb

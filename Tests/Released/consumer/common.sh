@@ -1,4 +1,4 @@
-# Shared by run.sh and the scripts of Tests/Embedding. Sets `work`, a directory that is removed at exit.
+# Shared by run.sh, the releases' scripts and the scripts of Tests/Embedding. Sets `work`, a directory that is removed at exit.
 work=$(mktemp -d)
 server=
 trap '[ -z "$server" ] || kill "$server" 2>/dev/null || true; wait; rm -rf "$work"' EXIT
@@ -31,4 +31,27 @@ start_server() {
     fi
     sleep 0.1
   done
+}
+
+# Builds the program tables/ of the release directory $1 against the checkout $2, in the build directory $3. Runs it on the stored
+# files that the remaining arguments name.
+check_tables() {
+  local printed
+  NEEDLETAIL=$(cd "$2" && pwd)
+  export NEEDLETAIL
+  prepare_package "$3"
+  cp -r --no-preserve=mode --preserve=timestamps "$1/tables/Package.swift" "$1/tables/Sources" "$package"
+  # The programs of all releases have the same paths, and a checkout can give them the same timestamp.
+  touch "$package/Sources/tables/main.swift"
+  build_package
+
+  mkdir "$work/stored"
+  tar --zstd -xf "$1/data/stored.tar.zst" -C "$work/stored"
+  # The program exits with 0 even if it finds wrong rows.
+  printed=$(cd "$work/stored" && "$programs/tables" check "${@:4}")
+  if [ "$printed" != ok ]; then
+    printf 'FAILED typed tables: %s\n0 passed, 1 failed\n' "$printed"
+    exit 1
+  fi
+  echo "1 passed, 0 failed"
 }
