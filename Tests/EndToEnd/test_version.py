@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-VERSION = "0.7.0"
+VERSION = "0.8.0"
 
 
 @pytest.mark.smoke
