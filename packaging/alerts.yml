@@ -62,6 +62,22 @@ groups:
           summary: The scrub found corrupt pages in the database of {{ $labels.instance }}.
           description: Check the disk, and replace the database as docs/operate/recovery.md describes.
 
+      - alert: NeedletailMemberDiverged
+        expr: needletail_server_is_diverged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The data of member {{ $labels.instance }} differs from that of a quorum.
+          description: It rejects requests for keys. Save its data and replace its database, as docs/operate/recovery.md describes.
+
+      # If no quorum shares a hash, as with two members, no member counts as diverged, and only this alert fires.
+      - alert: NeedletailHashesDiffer
+        expr: needletail_hash_mismatches > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last comparison at {{ $labels.instance }} found members with other data.
+          description: Run needletailctl endpoint hashkv --cluster. If the hashes still differ, see docs/operate/recovery.md.
+
       # The quota applies to the bytes in use, and not to the file's size. It is negative if disabled, as on a replica.
       - alert: NeedletailQuotaAlmostFull
         expr: |

@@ -87,6 +87,29 @@ tests:
         exp_samples:
           - {labels: '{alertname="NeedletailDatabaseCorrupt", alertstate="firing", instance="faulty"}', value: 1}
 
+  - name: NeedletailMemberDiverged
+    interval: 1m
+    input_series:
+      - {series: 'needletail_server_is_diverged{instance="faulty"}', values: 0x18 1 1}
+      # A member whose database has been replaced.
+      - {series: 'needletail_server_is_diverged{instance="healthy"}', values: 1x10 0x10}
+    promql_expr_test:
+      - expr: *alerts
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NeedletailMemberDiverged", alertstate="firing", instance="faulty"}', value: 1}
+
+  - name: NeedletailHashesDiffer
+    interval: 1m
+    input_series:
+      - {series: 'needletail_hash_mismatches{instance="faulty"}', values: 0x10 1x10}
+      - {series: 'needletail_hash_mismatches{instance="healthy"}', values: 1x10 0x10}
+    promql_expr_test:
+      - expr: *alerts
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NeedletailHashesDiffer", alertstate="firing", instance="faulty"}', value: 1}
+
   - name: NeedletailQuotaAlmostFull
     interval: 1m
     input_series:
