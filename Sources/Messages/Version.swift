@@ -1,7 +1,7 @@
 /// Versions as clients and operators see them.
 package enum Version {
   /// The version of Needletail's server and tools.
-  package static let program = "0.7.0"
+  package static let program = "0.8.0"
   /// The etcd release whose client-visible behaviour the server follows. kubeadm requires 3.5.24. From 3.5.13 on,
   /// kube-apiserver trusts that watch progress never overtakes an event, which the simulator checks.
   package static let compatible = "3.5.30"
