@@ -10,6 +10,23 @@ private let first = KeyValue(
 private let second = KeyValue(key: [0x62])
 
 @Suite struct MessageTests {
+  /// `fileBytes` is 0 while the size is unknown. The last response ends with the digest, and may have nothing else.
+  @Test func onlyTheLastDataOfASnapshotAndItsDigestHaveNoRemainingBytes() {
+    func parts(_ count: Int, fileBytes: UInt64, entries: UInt64 = 10) -> [[UInt64]] {
+      [UInt8](repeating: 1, count: count).withUnsafeBytes { bytes in
+        var (response, found) = (SnapshotResponseView(), [[UInt64]]())
+        (response.blob, response.offset, response.fileBytes) = (bytes, 1_000, fileBytes)
+        (response.entries, response.entriesInAll) = (entries, 10)
+        response.forEachPart { found.append([UInt64($0.blob.count), $0.remainingBytes]) }
+        return found
+      }
+    }
+    #expect(parts(40_000, fileBytes: 0) == [[32_768, 7_233], [7_232, 1]])
+    #expect(parts(1_000, fileBytes: 0, entries: 2) == [[1_000, 8_000]])
+    #expect(parts(40_032, fileBytes: 41_032) == [[32_768, 7_232], [7_232, 0], [32, 0]])
+    #expect(parts(32, fileBytes: 1_032) == [[0, 0], [32, 0]])
+  }
+
   @Test func aRangeRequestWithEveryFieldSetDecodesFromAndEncodesToGoldenBytes() throws {
     let golden = hex(
       "0a036100ff12016218ac0220ffffffffffffffffff0128023004380140014801500158800160808080808020"
