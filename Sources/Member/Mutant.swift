@@ -93,6 +93,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case replicaTrustsBeforeComparison
   case replicaTrustsWithoutWatch
   case replicaTrustsWatchAfterOutage
+  case replicaTrustsUncomparedData
   case replicaComparesOneRevision
   case replicaExpectsCompactedEvents
   case replicaAwaitsCompacted

@@ -21,6 +21,7 @@ import Testing
       "election", "restart of a member", "GOAWAY", "the upstream is slow", "renewal", "restore behind a proxy",
       "outdated read in the proxy", "watch of one key through the proxy", "watch merged with a current one",
       "watch merged with a compacted one", "resuming the watch after a gap", "error through the proxy",
+      "restore that is compacted", "comparing all keys with the upstream's",
     ]
     #expect(expected.filter { counts[$0] == nil } == [])
   }

@@ -14,6 +14,8 @@ struct BaseCopy {
   private(set) var revision: UInt64
   private(set) var step: Step
   private let pageBytes: Int
+  /// If set, the pages are only compared with the store, which has the same revision. This watch follows if all match.
+  private(set) var nextWatch: HistoryCheck?
   /// The step's request. That of a page stays until the page is stored.
   private(set) var call: UpstreamCall?
   private(set) var isStoring = false
@@ -28,6 +30,11 @@ struct BaseCopy {
     revision = probed - min(history, probed - Store.firstRevision)
     step = revision < probed ? .checking(probed: probed) : .paging
     (self.pageBytes, reported_ns) = (pageBytes, now_ns)
+  }
+
+  init(comparing revision: UInt64, then nextWatch: HistoryCheck, pageBytes: Int, now_ns: UInt64) {
+    self.init(probed: revision, history: 0, pageBytes: pageBytes, now_ns: now_ns)
+    self.nextWatch = nextWatch
   }
 
   /// The call whose response is due.
@@ -74,10 +81,14 @@ struct BaseCopy {
     guard !page.hasMore || (page.pairs > 0 && !page.lastKey.lexicographicallyPrecedes(nextKey)) else {
       throw Divergence("a page of the base copy makes no progress")
     }
-    effects.append(.storePage(call, body, beginsCopyAt: keys == 0 ? revision : nil))
+    effects.append(
+      nextWatch == nil
+        ? .storePage(call, body, beginsCopyAt: keys == 0 ? revision : nil)
+        : .comparePage(call, body, from: nextKey, isLast: !page.hasMore))
     if now_ns >= reported_ns + 5 * ReplicaTime.second {
       reported_ns = now_ns
-      effects.log(.info, "base copy in progress", ["copied-keys": keys, "remaining-keys": page.remaining])
+      let message = nextWatch == nil ? "base copy in progress" : "comparison of keys in progress"
+      effects.log(.info, message, ["copied-keys": keys, "remaining-keys": page.remaining])
     }
     (isStoring, isComplete, nextKey) = (true, !page.hasMore, page.lastKey + [0])
     keys += UInt64(page.pairs)

@@ -45,6 +45,9 @@ struct EndpointRotation {
     (current, due_ns) = (next(after: current), now_ns + half_ns + (jitter >> 32) % half_ns)
   }
 
+  /// The current endpoint is of use, although the replica's revision has not advanced.
+  mutating func madeProgress() { failures = 0 }
+
   mutating func shouldLog(_ why: String, at endpoint: UpstreamEndpoint, now_ns: UInt64) -> Bool {
     if let last = logged[endpoint], last.why == why, now_ns < last.at_ns + 30 * ReplicaTime.second { return false }
     logged[endpoint] = (why, now_ns)

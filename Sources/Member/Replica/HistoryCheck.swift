@@ -25,7 +25,7 @@ package struct RecentHistory: Sendable {
   }
 }
 
-/// The upstream's events differ from those that the store has.
+/// The upstream's events or keys differ from those that the store has.
 struct HistoryMismatch: Error, CustomStringConvertible {
   let revision: UInt64
 

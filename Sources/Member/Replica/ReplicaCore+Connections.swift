@@ -23,7 +23,7 @@ extension ReplicaCore {
     let why = "the endpoint is closing the connection"
     if failover.owns(id) { return abandonFailover(why) }
     guard link?.owns(id) == true else { return }
-    guard link?.replace(id, now_ns: now_ns, &effects) == true else { return disconnect(why) }
+    guard link?.replace(id, now_ns: now_ns, &effects) == true else { return disconnect(why, isOrderly: true) }
     retire(id)
     if id.line == .events { replication.drain(&effects) }
     if mutant(.replicaClosesAtGoAway) { close(id) }
@@ -36,16 +36,17 @@ extension ReplicaCore {
     if isRetired(id) { close(id) }
   }
 
-  /// Gives up the link. The next endpoint is dialed after a pause.
+  /// Gives up the link. The next endpoint is dialed after a pause. An end that `isOrderly` follows a GOAWAY.
   mutating func disconnect(
-    _ why: String, _ level: LogRecord.Level = .warning, _ message: String = "the upstream is unavailable"
+    _ why: String, _ level: LogRecord.Level = .warning, _ message: String = "the upstream is unavailable",
+    isOrderly: Bool = false
   ) {
     guard let link else { return }
     // Many names have an address on which nothing listens, such as ::1 for localhost.
     let isRoutine = level == .warning && link.isNew && link.phase == .connecting
     report(why, at: link.endpoint, isRoutine && !endpoints.isLastAddress(link.endpoint) ? .info : level, message)
     failover.stop(&effects)
-    retireLink(isFailover: false)
+    retireLink(isFailover: false, isOrderly: isOrderly)
     endpoints.failed(after: now_ns - link.dialed_ns, revision: replication.highestRevision, now_ns: now_ns)
   }
 
@@ -55,11 +56,14 @@ extension ReplicaCore {
   }
 
   /// Only the writes in flight continue, because they cannot be sent again.
-  mutating func retireLink(isFailover: Bool) {
+  mutating func retireLink(isFailover: Bool, isOrderly: Bool = false) {
     for id in link.take()?.connections ?? [] { retire(id) }
     compaction.stopCheck(&effects)
     probes.disconnected()
     replication.disconnected(isFailover: isFailover)
+    // A proxy that keeps recycling its connections would have the replica compare its keys without end. The probes show
+    // whether there is an outage then.
+    if !isOrderly { _ = replication.compareAgain(&effects) }
     forwarded.recallAllButWrites(&effects)
   }
 
@@ -100,7 +104,7 @@ extension ReplicaCore {
   /// A failover begins a base copy again, and the copy itself may delay probes.
   var patience_ns: UInt64 {
     let limits = ReplicaTime.patience
-    return replication.isCopying
+    return replication.isReadingKeys
       ? limits.upperBound : min(limits.lowerBound + 2 * probes.roundTrip_ns, limits.upperBound)
   }
 

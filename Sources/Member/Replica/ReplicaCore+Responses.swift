@@ -10,7 +10,7 @@ extension ReplicaCore {
     }
     if failover.owns(call.connection) { return receiveForFailover(call, result, revision: UInt64(header.revision)) }
     switch result {
-    case .success: link?.served(call, isCopying: replication.isCopying)
+    case .success: link?.served(call, isCopying: replication.isReadingKeys)
     case .failure(let error): if error == .notProcessed { drain(call.connection) }
     }
     switch (call.kind, result) {
@@ -62,9 +62,7 @@ extension ReplicaCore {
       switch outcome {
       case .continues: return
       case .needsProbe: return probes.want(at_ns: replication.resumption_ns)
-      case .mismatch(let mismatch):
-        report("\(mismatch). The replica copies it again", at: endpoints.current, .error, Self.restoreMessage)
-        noteRestore()
+      case .mismatch(let mismatch): return copyAgain(after: mismatch)
       }
     case .failure(let error):
       // An anonymous replica would repeat the request at once.
@@ -137,6 +135,12 @@ extension ReplicaCore {
   var remedyForRestore: String {
     "its revision went back. The replica copies it again once it has reached revision \(record.restoredBelow ?? 0). If "
       + "all writers use this replica, that may never happen: stop the replica and delete its data directory"
+  }
+
+  mutating func copyAgain(after mismatch: HistoryMismatch) {
+    report("\(mismatch). The replica copies it again", at: endpoints.current, .error, Self.restoreMessage)
+    noteRestore()
+    probes.want()
   }
 
   /// Another endpoint is no way out: it may belong to the restored cluster, and have caught up.

@@ -9,7 +9,7 @@
 //   5. A watcher receives every event, or is canceled as compacted (`Store.oldestEvents`).
 //   6. After a login or a GOAWAY, only probes are sent until one has succeeded. Every response's cluster ID is checked.
 //   7. Reads are granted and writes are forwarded only while a watch is open whose first revisions equal the store's last
-//      (`HistoryCheck`).
+//      (`HistoryCheck`). If an outage has left no revision to compare, all keys are compared first.
 //   8. A replica begins to serve only at a probe's revision or a later one, also after a restart (`acceptIfDurable`).
 //   9. The replica sends nothing that a proxy may respond to from its cache (`UpstreamRequest`).
 import NeedletailMessages
@@ -103,6 +103,9 @@ package struct ReplicaCore {
       replication.diverged(why: why, &effects)
       probes.want()
     case .pageStored(let call, let failure): replication.pageStored(call, failure: failure, &effects)
+    case .pageCompared(let call, let isSame):
+      if isSame { endpoints.madeProgress() }
+      if let mismatch = replication.pageCompared(call, isSame: isSame, &effects) { copyAgain(after: mismatch) }
     case .installed(let position): installed(position)
     case .stop: stop()
     case .flush: flush()
@@ -155,7 +158,7 @@ package struct ReplicaCore {
     maintainConnections()
     if isDenied { forwarded.rejectUnsent(.permissionDenied, &effects) }
     if replication.isCopying { forwarded.rejectUnsent(.copyingUpstream, &effects) { $0.rpc.isWrite } }
-    replication.flush(confirmed: probes.confirmed, on: link?.openConnection(.events), &effects)
+    replication.flush(confirmed: probes.confirmed, on: link?.openConnection(.events), now_ns: now_ns, &effects)
     link?.expect(.events, within: replication.silenceLimit_ns(confirmed: probes.confirmed), now_ns: now_ns)
     if !replication.needsCopy { compaction.flush(index: replication.backlog.handed, &effects) }
     acceptIfDurable()

@@ -76,6 +76,7 @@ package enum ReplicaEvent: Sendable {
   /// The store has rejected an entry, and rejects all later ones.
   case diverged(why: String)
   case pageStored(UpstreamCall, failure: String?)
+  case pageCompared(UpstreamCall, isSame: Bool)
   /// The base copy is installed and durable. The position is nil if the install has failed.
   case installed(ReplicaPosition?)
 
@@ -97,7 +98,9 @@ package enum ReplicaEffect {
   case apply([ReplicaEntry])
   /// Appends a RangeResponse to the file of the base copy. The first page of a copy begins a new file.
   case storePage(UpstreamCall, [UInt8], beginsCopyAt: UInt64?)
-  /// Installs that file after all earlier entries.
+  /// See `Store.matches(_:from:isLast:)`. No entry is applied meanwhile, except for a compaction.
+  case comparePage(UpstreamCall, [UInt8], from: [UInt8], isLast: Bool)
+  /// Installs the base copy's file after all earlier entries.
   case install
   case checkpoint
   /// The record must be durable before any later effect starts.

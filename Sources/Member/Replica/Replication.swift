@@ -10,37 +10,22 @@ struct Replication {
     case mismatch(HistoryMismatch)
   }
 
-  private struct Watch {
-    let call: UpstreamCall
-    var check: HistoryCheck
-    /// The revision of the member that serves the watch. Nil until it has responded.
-    var memberRevision: UInt64?
-    let begun_ns: UInt64
-    var heard_ns: UInt64 = 0
-    /// Its first new revision came so soon that the upstream cannot need long to read the backlog.
-    var wasPrompt = false
-  }
-
   private enum Phase {
     /// A watch begins after the next probe.
     case idle
-    case watching(Watch)
+    case watching(UpstreamWatch)
     /// Neither side has events before `handed` + 1. The next probe shows whether the upstream is a replica with a base
     /// copy at `handed`, which has no later revision yet. A new base copy would then change nothing.
     case atUpstreamBase
     /// A base copy begins after the next probe.
     case stale(why: String)
+    /// Reads the upstream's keys, to store them or to compare them: see `BaseCopy.nextWatch`.
     case copying(BaseCopy)
     /// `isObsolete`: a restore was noticed after the copy had been read.
     case installing(BaseCopy, isObsolete: Bool)
   }
 
   private static let restored = Phase.stale(why: "the upstream was restored")
-  /// etcd sends this many revisions in one response. It is silent for longer while it reads a longer backlog.
-  private static let promptBacklog: UInt64 = 1_000
-  /// If this many gaps, over at least this long, leave the replica no closer, the upstream writes faster than resumed
-  /// watches deliver. The count alone is soon reached while the replica works off the backlog of a short outage.
-  private static let futileGaps = (count: 10, duration_ns: 15 * ReplicaTime.second)
   private static let cancellationPause_ns = 200 * ReplicaTime.millisecond
 
   private let options: ReplicaOptions
@@ -51,12 +36,10 @@ struct Replication {
   /// Each attempt makes the upstream read all its data, so attempts in quick succession back off.
   private var lastCopy: (begun_ns: UInt64, pause_ns: UInt64)?
   private var paused: UpstreamConnectionID?
-  /// The revisions at which the last watch fell silent, and at which the last failover happened.
-  private var stalledAt: UInt64?
-  private var failedOverAt: UInt64?
+  private var setbacks = WatchSetbacks()
   private var hasReconnected = true
-  /// The shortest gap in a watch since the replica was up to date, its time, and the number of gaps after it.
-  private var shortestGap: (revisions: UInt64, at_ns: UInt64, followers: Int)?
+  /// There has been an outage since the store's events or data were last compared, so a restore is possible.
+  private var mayBeRestored = true
   /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
   /// The number of base copies that this process has installed.
@@ -72,10 +55,14 @@ struct Replication {
 
   var isCopying: Bool {
     switch phase {
-    case .copying, .installing: true
+    case .copying(let copy): copy.nextWatch == nil
+    case .installing: true
     default: false
     }
   }
+
+  private var isComparingData: Bool { if case .copying(let copy) = phase { copy.nextWatch != nil } else { false } }
+  var isReadingKeys: Bool { isCopying || isComparingData }
 
   /// Whether a watch is open that has shown that the upstream has the store's history.
   var isCompared: Bool {
@@ -112,9 +99,8 @@ struct Replication {
   /// Whether a silent watch suggests a frozen member, or a proxy that has dropped the rest of the backlog. If a failover
   /// at this revision has not helped, it does not.
   func expectsPromptEvents(confirmed: UInt64) -> Bool {
-    guard case .watching(let watch) = phase, failedOverAt != backlog.handed else { return false }
-    if watch.wasPrompt, watch.memberRevision ?? 0 > backlog.received, !mutant(.replicaAwaitsMergedWatch) { return true }
-    return confirmed <= backlog.received + Self.promptBacklog
+    guard case .watching(let watch) = phase, setbacks.failedOverAt != backlog.handed else { return false }
+    return watch.expectsPromptEvents(after: backlog.received, confirmed: confirmed)
   }
 
   /// The comparison for a new watch. Nil if the store cannot be continued.
@@ -137,9 +123,9 @@ struct Replication {
     case .idle where hasReconnected && behind > options.backlogMax: why = "the replica is \(behind) revisions behind"
     case .idle:
       let check = HistoryCheck(backlog.history, last: backlog.handed, compacted: max(compacted, upstreamCompacted))
-      return watch(check, on: connection, now_ns: now_ns, &effects)
+      return watch(check, confirmed: confirmed, on: connection, now_ns: now_ns, &effects)
     case .atUpstreamBase where behind == 0:
-      return watch(HistoryCheck(after: backlog.handed), on: connection, now_ns: now_ns, &effects)
+      return watch(HistoryCheck(after: backlog.handed), confirmed: confirmed, on: connection, now_ns: now_ns, &effects)
     case .atUpstreamBase: why = "the upstream has compacted revision \(backlog.handed)"
     case .stale(let reason): why = reason
     case .watching, .copying, .installing: return
@@ -158,15 +144,22 @@ struct Replication {
       now_ns, isRepeated ? min(2 * (lastCopy?.pause_ns ?? 0), 16 * ReplicaTime.second) : ReplicaTime.second / 4
     )
     let copy = BaseCopy(probed: probed, history: history, pageBytes: options.pageBytes, now_ns: now_ns)
-    phase = .copying(copy)
+    (phase, mayBeRestored) = (.copying(copy), false)
     effects.log(.notice, "taking a base copy of the upstream", ["revision": copy.revision, "why": why])
   }
 
+  /// A check that has passed already has no events to compare. After an outage, the data is then compared first.
   private mutating func watch(
-    _ check: HistoryCheck, on connection: UpstreamConnectionID, now_ns: UInt64, _ effects: inout ReplicaEffects
+    _ check: HistoryCheck, confirmed: UInt64, on connection: UpstreamConnectionID, now_ns: UInt64,
+    _ effects: inout ReplicaEffects
   ) {
+    if check.hasPassed, mayBeRestored, backlog.handed > Store.firstRevision, !mutant(.replicaTrustsUncomparedData) {
+      phase = .copying(BaseCopy(comparing: backlog.handed, then: check, pageBytes: options.pageBytes, now_ns: now_ns))
+      return effects.log(.info, "comparing all keys with the upstream's", ["revision": backlog.handed])
+    }
     let call = effects.send(.watch, .watch, check.request, on: connection)
-    (phase, hasReconnected) = (.watching(Watch(call: call, check: check, begun_ns: now_ns)), false)
+    phase = .watching(UpstreamWatch(call: call, check: check, begun_ns: now_ns, hasBacklog: confirmed > backlog.handed))
+    hasReconnected = false
   }
 
   // MARK: Stopping
@@ -190,18 +183,20 @@ struct Replication {
     guard case .watching(let watch) = phase,
       watch.memberRevision ?? 0 >= backlog.received + (watch.check.hasPassed ? 1 : 0)
     else { return }
-    if stalledAt == backlog.received { restart(.stale(why: "the watch makes no progress"), &effects) }
-    stalledAt = backlog.received
+    if setbacks.stalledAt == backlog.received { restart(.stale(why: "the watch makes no progress"), &effects) }
+    setbacks.stalledAt = backlog.received
   }
 
   /// The connection for events gets a successor. A page in flight may finish, but a watch would never.
   mutating func drain(_ effects: inout ReplicaEffects) { if case .watching = phase { restart(.idle, &effects) } }
 
-  /// Call after an outage that the watch has survived. Returns true if the watch will start again. One that has sent
-  /// nothing stays, because reading its backlog may have caused the outage.
+  /// Call after an outage. Returns true if a watch has survived it, and will start again. One that has sent
+  /// nothing of its backlog stays, because reading that may have caused the outage. So may reading all keys.
   mutating func compareAgain(_ effects: inout ReplicaEffects) -> Bool {
-    guard case .watching(let watch) = phase, watch.check.hasPassed, watch.check.next > watch.check.start,
-      !mutant(.replicaTrustsWatchAfterOutage)
+    if case .copying = phase { return false }
+    mayBeRestored = true
+    guard case .watching(let watch) = phase, watch.check.hasPassed,
+      watch.check.next > watch.check.start || !watch.hasBacklog, !mutant(.replicaTrustsWatchAfterOutage)
     else { return false }
     restart(.idle, &effects)
     return true
@@ -217,10 +212,10 @@ struct Replication {
   mutating func disconnected(isFailover: Bool) {
     backlog.dropWaiting()
     (paused, hasReconnected) = (nil, true)
-    if isFailover { failedOverAt = backlog.handed }
+    if isFailover { setbacks.failedOverAt = backlog.handed }
     switch phase {
     case .watching, .atUpstreamBase: phase = .idle
-    case .copying: phase = .stale(why: "the last base copy was interrupted")
+    case .copying: phase = isComparingData ? .idle : .stale(why: "the last base copy was interrupted")
     case .idle, .stale, .installing: break
     }
   }
@@ -235,8 +230,8 @@ struct Replication {
     do {
       if case .watching(var watch) = phase {
         // These events may follow a restore, and a probe from before the outage would let them pass without another.
-        let mayBeRestored = hasOutage && now_ns > watch.heard_ns + ReplicaTime.outage && confirmed > backlog.received
-        if mayBeRestored, compareAgain(&effects) { return .needsProbe }
+        let followsOutage = hasOutage && now_ns > watch.heard_ns + ReplicaTime.outage && confirmed > backlog.received
+        if followsOutage, compareAgain(&effects) { return .needsProbe }
         (watch.memberRevision, watch.heard_ns) = (revision, now_ns)
         return try receive(watched: body, watch, confirmed: confirmed, now_ns: now_ns, &effects)
       }
@@ -253,7 +248,7 @@ struct Replication {
   }
 
   private mutating func receive(
-    watched body: [UInt8], _ watch: Watch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+    watched body: [UInt8], _ watch: UpstreamWatch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
   ) throws -> Outcome {
     let outcome = try WatchOutcome(body)
     if outcome.compactRevision != 0 {
@@ -278,37 +273,26 @@ struct Replication {
   /// etcd's gRPC proxy merges a watch with a current one after its first events, and drops the rest of its backlog. The
   /// next watch is compared like any other, because a restore can cause a gap too.
   private mutating func receive(
-    events body: [UInt8], _ watch: Watch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
+    events body: [UInt8], _ watch: UpstreamWatch, confirmed: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
   ) throws -> Outcome {
     var watch = watch
+    let hadPassed = watch.check.hasPassed
     backlog.receive(try watch.check.take(body))
+    if watch.check.hasPassed, !hadPassed { mayBeRestored = false }
     if watch.check.hasAdvanced, now_ns < watch.begun_ns + ReplicaTime.patience.lowerBound / 2 { watch.wasPrompt = true }
     phase = .watching(watch)
     guard let skippedTo = watch.check.skippedTo else {
-      if backlog.received >= max(confirmed, watch.memberRevision ?? 0) { shortestGap = nil }
+      if backlog.received >= max(confirmed, watch.memberRevision ?? 0) { setbacks.caughtUp() }
       return .continues
     }
     // A restart drops what is not handed, so the next watch would make no progress.
     backlog.hand(through: confirmed, &effects)
-    restart(phase(afterGapFrom: watch.check.next, to: skippedTo, now_ns: now_ns, &effects), &effects)
+    let resumes = setbacks.noteGap(of: skippedTo - watch.check.next, now_ns: now_ns)
+    if resumes {
+      effects.log(.info, "resuming the watch after a gap", ["expected": watch.check.next, "got": skippedTo])
+    }
+    restart(resumes ? .idle : .stale(why: "the watch keeps having gaps, and does not catch up"), &effects)
     return .needsProbe
-  }
-
-  private mutating func phase(
-    afterGapFrom expected: UInt64, to got: UInt64, now_ns: UInt64, _ effects: inout ReplicaEffects
-  ) -> Phase {
-    if got - expected < shortestGap?.revisions ?? .max {
-      shortestGap = (got - expected, now_ns, 0)
-    } else {
-      shortestGap?.followers += 1
-    }
-    if let shortestGap, shortestGap.followers >= Self.futileGaps.count,
-      now_ns >= shortestGap.at_ns + Self.futileGaps.duration_ns, !mutant(.replicaResumesForever)
-    {
-      return .stale(why: "the watch keeps having gaps, and does not catch up")
-    }
-    effects.log(.info, "resuming the watch after a gap", ["expected": expected, "got": got])
-    return .idle
   }
 
   /// A watch was canceled as compacted while it awaited revision `next`, which is 0 for another client's watch.
@@ -333,7 +317,7 @@ struct Replication {
     }
     if error == .compacted {
       guard copy.locateCompaction() else {
-        restart(.stale(why: "the upstream compacted revision \(copy.revision) during the last base copy"), &effects)
+        restart(.stale(why: "the upstream compacted revision \(copy.revision) before all its keys were read"), &effects)
         return true
       }
     } else if error.isAboutToken || error == .notProcessed {
@@ -361,8 +345,16 @@ struct Replication {
       return restart(.stale(why: "the last base copy could not be saved"), &effects)
     }
     copy.pageStored()
-    phase = copy.isComplete ? .installing(copy, isObsolete: false) : .copying(copy)
-    if copy.isComplete { effects.append(.install) }
+    let installs = copy.isComplete && !isComparingData
+    phase = installs ? .installing(copy, isObsolete: false) : .copying(copy)
+    if installs { effects.append(.install) }
+  }
+
+  /// Returns the mismatch if the page differs from the store.
+  mutating func pageCompared(_ call: UpstreamCall, isSame: Bool, _ effects: inout ReplicaEffects) -> HistoryMismatch? {
+    guard case .copying(let copy) = phase, copy.call == call else { return nil }
+    if isSame { pageStored(call, failure: nil, &effects) }
+    return isSame ? nil : HistoryMismatch(revision: copy.revision)
   }
 
   mutating func installed(succeeded: Bool, _ effects: inout ReplicaEffects) {
@@ -370,17 +362,25 @@ struct Replication {
     guard succeeded else { return restart(.stale(why: "the last base copy could not be installed"), &effects) }
     // The revisions since the copy began are no reason for another one.
     (backlog, copies, hasReconnected) = (EventBacklog(applied: copy.revision), copies + 1, false)
-    (upstreamCompacted, stalledAt, shortestGap) = (0, nil, nil)
+    upstreamCompacted = 0
+    setbacks.installedCopy()
     effects.log(.notice, "installed a base copy", ["revision": copy.revision, "keys": copy.keys])
     restart(isObsolete ? Self.restored : .idle, &effects)
   }
 
   /// `connection` is nil unless the line for events is open.
-  mutating func flush(confirmed: UInt64, on connection: UpstreamConnectionID?, _ effects: inout ReplicaEffects) {
+  mutating func flush(
+    confirmed: UInt64, on connection: UpstreamConnectionID?, now_ns: UInt64, _ effects: inout ReplicaEffects
+  ) {
     backlog.hand(through: mutant(.replicaPublishesUnprobed) ? .max : confirmed, &effects)
     if let connection, case .copying(var copy) = phase {
-      copy.request(on: connection, &effects)
-      phase = .copying(copy)
+      if copy.isComplete, !copy.isStoring, let check = copy.nextWatch {
+        mayBeRestored = false
+        watch(check, confirmed: confirmed, on: connection, now_ns: now_ns, &effects)
+      } else if copy.nextWatch == nil || backlog.applied == copy.revision {
+        copy.request(on: connection, &effects)
+        phase = .copying(copy)
+      }
     }
     let isFull = backlog.unpublishedBytes >= options.unpublishedBytesMax
     var mustPause: UpstreamConnectionID?

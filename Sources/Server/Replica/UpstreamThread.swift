@@ -7,20 +7,14 @@ import NeedletailThreads
 
 /// Sendable: other threads use the inbox; the rest belongs to the thread from `start` until `stop` has joined it.
 final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
-  private struct Page: Sendable {
-    let call: UpstreamCall
-    let bytes: [UInt8]
-    let beginsCopyAt: UInt64?
-  }
-
   private let context: ServiceContext
   private let runner: ReplicaRunner
   private let connections: UpstreamConnections
   private let applyThread: ApplyThread
   private let files: ReplicaFiles
   private let copyPath: String
-  /// Writes the pages of a base copy, so that keep-alives never wait for the disk.
-  private let copyWriter = Worker<Page>("base-copy", niceness: 10)
+  /// Stores or compares the upstream's pages, so that keep-alives never wait for the disk. Each job returns its result.
+  private let copyWriter = Worker<@Sendable () -> ReplicaEvent>("base-copy", niceness: 10)
   private let reactors: Int
   private var hasExited = false
   private var thread: Thread?
@@ -44,7 +38,9 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
   }
 
   func start() throws(ThreadError) {
-    try copyWriter.start { self.writePages() }
+    try copyWriter.start { [self] in
+      while let jobs = copyWriter.next() { for job in jobs { context.inbox.report(job()) } }
+    }
     thread = try Thread("upstream") { self.run() }
   }
 
@@ -82,7 +78,9 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
     case .cancel(let call): connections[call.connection]?.cancel(call)
     case .pause(let id, let isPaused): connections[id]?.isPaused = isPaused
     case .storePage(let call, let bytes, let revision):
-      copyWriter.post(Page(call: call, bytes: bytes, beginsCopyAt: revision))
+      copyWriter.post { [self] in .pageStored(call, failure: store(bytes, beginningCopyAt: revision)) }
+    case .comparePage(let call, let bytes, let key, let isLast):
+      copyWriter.post { [self] in .pageCompared(call, isSame: context.store.matches(bytes, from: key, isLast: isLast)) }
     case .install: applyThread.install(copyPath)
     case .checkpoint: applyThread.checkpoints.ask()
     case .save(let record): do { try files.save(record) } catch { context.latch.fail("\(error)") }
@@ -92,17 +90,12 @@ final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {
     }
   }
 
-  /// The file is open only while a page is written, so that the install frees its space by removing it.
-  private func writePages() {
-    while let pages = copyWriter.next() {
-      for page in pages {
-        var failure: String?
-        do { try BaseCopyFile.append(page.bytes, to: copyPath, beginningCopyAt: page.beginsCopyAt) } catch {
-          failure = "\(error)"
-          unlink(copyPath)
-        }
-        context.inbox.report(.pageStored(page.call, failure: failure))
-      }
+  /// The file is open only while a page is written, so that the install frees its space by removing it. Returns the error.
+  private func store(_ page: [UInt8], beginningCopyAt revision: UInt64?) -> String? {
+    do { try BaseCopyFile.append(page, to: copyPath, beginningCopyAt: revision) } catch {
+      unlink(copyPath)
+      return "\(error)"
     }
+    return nil
   }
 }

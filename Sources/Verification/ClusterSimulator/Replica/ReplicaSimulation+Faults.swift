@@ -60,7 +60,7 @@ extension ReplicaSimulation {
   // MARK: Hostile faults
 
   func injectFault() throws {
-    switch random.below(13) {
+    switch random.below(14) {
     case 0: try crash()
     case 1:
       note("partition")
@@ -81,6 +81,7 @@ extension ReplicaSimulation {
     case 7: if random.chance(perMille: 500) { restoreBelowProbe() }
     case 8: if restoreAndCatchUp() { cutConnections(resetting: true) }
     case 9: restoreBehindProxy()
+    case 10: restoreAndCompact()
     default: injectRoutineFault()
     }
   }
@@ -131,7 +132,7 @@ extension ReplicaSimulation {
     cutConnections(resetting: true)
   }
 
-  /// The manual promises detection only if the histories differ at a revision whose events both sides have.
+  /// The histories differ at a revision whose events both sides have.
   private func restoreAndCatchUp() -> Bool {
     let reached = upstream.current.revision
     guard !upstream.isRestoreUnchecked, !upstream.isRestoreUnnoticed, upstream.hasLeader, upstream.horizon < reached,
@@ -143,6 +144,23 @@ extension ReplicaSimulation {
     let goal = reached + random.next() % 3
     while upstream.current.revision < goal { writeDirectly() }
     return true
+  }
+
+  /// The restored cluster has caught up, and has compacted the replica's revision. Only the keys differ.
+  private func restoreAndCompact() {
+    let reached = upstream.current.revision
+    guard !upstream.isRestoreUnchecked, !upstream.isRestoreUnnoticed, upstream.hasLeader, reached > 1,
+      record.restoredBelow == nil, process?.status.applied.load(ordering: .relaxed) == reached
+    else { return }
+    note("restore that is compacted")
+    restore(to: reached - min(reached - 1, 1 + random.next() % 15))
+    // No other write has this key, so the difference lasts.
+    upstream.current.commit([(Array("z".utf8), upstream.newValue())])
+    let goal = reached + random.next() % 3
+    while upstream.current.revision < goal { writeDirectly() }
+    upstream.compact(to: reached)
+    upstream.isRestoreUnchecked = true
+    cutConnections(resetting: true)
   }
 
   private func crash() throws {

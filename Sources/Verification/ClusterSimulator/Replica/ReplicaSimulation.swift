@@ -220,6 +220,12 @@ extension ReplicaSimulation: ReplicaHost {
         process?.inbox.report(.pageStored(call, failure: failure))
         simulation.wake()
       }
+    case .comparePage(let call, let page, let key, let isLast):
+      after(delay_ns()) { [weak process] simulation in
+        guard let process else { return }
+        process.inbox.report(.pageCompared(call, isSame: process.store.matches(page, from: key, isLast: isLast)))
+        simulation.wake()
+      }
     case .install:
       process.mustInstall = true
       scheduleApply(process)
