@@ -66,7 +66,7 @@ final class PageCache: @unchecked Sendable {
   var drops: Int { dropCount.load(ordering: .relaxed) }
 
   private var size: Int { fileBytes.load(ordering: .relaxed) }
-  private var fits: Bool { !MemoryLimit.isExceeded(by: UInt64(size)) }
+  var fits: Bool { !MemoryLimit.isExceeded(by: UInt64(size)) }
   private var regions: Int { (size + WarmingPlan.regionBytes - 1) / WarmingPlan.regionBytes }
 
   private func bytes(of region: Int) -> Int { min(WarmingPlan.regionBytes, size - region * WarmingPlan.regionBytes) }
@@ -158,6 +158,16 @@ final class PageCache: @unchecked Sendable {
     for offset in stride(from: bytes.lowerBound, to: bytes.upperBound, by: requestBytesMax) where home.isHere {
       posix_fadvise(warmer.descriptor, offset, min(requestBytesMax, bytes.upperBound - offset), POSIX_FADV_WILLNEED)
     }
+  }
+
+  /// Removes these bytes from the cache, unless they are dirty. The kernel keeps a page that is still mapped.
+  func drop(_ bytes: Range<Int>) {
+    guard enterAsReader() else { return }
+    for mapping in mappings where bytes.upperBound <= mapping.capacity {
+      madvise(mapping.address + bytes.lowerBound, bytes.count, MADV_DONTNEED)
+    }
+    leave()
+    posix_fadvise(warmer.descriptor, bytes.lowerBound, bytes.count, POSIX_FADV_DONTNEED)
   }
 
   /// Unlike a load, this is safe for free pages, which a shrink may cut off at any time.

@@ -35,6 +35,8 @@ package final class ResidencyGuard {
   private var (hasMissed, drops) = (false, 0)
   /// The pages that were found in memory so far.
   package private(set) var checks = 0
+  /// Set for `withoutEvicting`, whose view reads missing pages after all. These are the ones that it has not dropped yet.
+  fileprivate var borrowed: [Range<Int>]?
 
   /// Nil if the database is not on a disk, or does not verify its reads.
   package init?(_ view: SnapshotView) {
@@ -79,9 +81,12 @@ package final class ResidencyGuard {
     let isResident =
       isKnown
       ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes)
-    guard isResident else {
-      (missing, known, hasMissed) = (run, (run.first, false), true)
-      throw .notInMemory
+    if !isResident {
+      guard borrowed != nil else {
+        (missing, known, hasMissed) = (run, (run.first, false), true)
+        throw .notInMemory
+      }
+      borrow(offset..<offset + bytes, of: source)
     }
     if !verified.contains(run.first) { cache.noteGuardedUse(pages: max(1, bytes / 4096)) }
     try read(
@@ -89,6 +94,21 @@ package final class ResidencyGuard {
         base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
         scratch: nil))
     if !isKnown { remember(run.first, of: source) }
+  }
+
+  private func borrow(_ bytes: Range<Int>, of source: PageSource) {
+    // A cursor may still be at the latest pages.
+    if borrowed?.count ?? 0 >= 128 { dropBorrowed(keeping: 8) }
+    for offset in stride(from: bytes.lowerBound, to: bytes.upperBound, by: source.pageSize)
+    where bytes.count == source.pageSize || !cache.holds(source.base, offset: offset, count: source.pageSize) {
+      borrowed?.append(offset..<offset + source.pageSize)
+    }
+    cache.request(bytes)
+  }
+
+  fileprivate func dropBorrowed(keeping count: Int) {
+    borrowed?.dropLast(count).forEach(cache.drop)
+    borrowed = borrowed?.suffix(count)
   }
 
   /// Marking keeps branches and hot keys cached: see `MissMeter.noteUse`. While reads miss, other pages may soon be evicted.
@@ -111,6 +131,16 @@ extension PageSource {
 extension SnapshotView {
   /// Whether the reader's recent reads have missed the page cache.
   package var isCold: Bool { @inline(__always) get { meter.isCold } }
+
+  /// For background work that reads the whole database. If the file does not fit in memory, `read` gets one missing
+  /// page at a time, which leaves the disk to other readers. Each is soon dropped again, so that theirs stay cached.
+  package func withoutEvicting<Found, Failure>(_ read: (SnapshotView) throws(Failure) -> Found) throws(Failure) -> Found
+  {
+    guard meter.cache?.fits == false, let residency = ResidencyGuard(self) else { return try read(self) }
+    residency.borrowed = []
+    defer { residency.dropBorrowed(keeping: 0) }
+    return try read(residency.guarded(self))
+  }
 
   /// Makes the reader cold, for a read that is known to need the disk.
   package func expectMisses() { if meter.cache != nil { meter.expectMisses() } }

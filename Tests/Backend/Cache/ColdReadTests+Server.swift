@@ -46,6 +46,26 @@ extension ColdReadTests {
     }
   }
 
+  @Test(arguments: [1_200, 10_000]) func aBackgroundScanLeavesThePageCacheAsItWas(size: Int) throws {
+    let file = try ColdFile(count: 3_000, size: size)
+    try file.with { database in
+      try database.withSnapshot { view in
+        func cached() -> Set<Int> {
+          Set((0..<view.source.limit).filter { cachedBytes(view.source.address($0), 1) == 1 }.map { Int($0) })
+        }
+        _ = try view.tree(TreeID(0)).values(file.picks(20).map(file.key))
+        let before = cached()
+        let (values, during) = try view.withoutEvicting { view in
+          var cursor = view.tree(TreeID(0)).cursor()
+          return (try scan(&cursor, from: file.key(0), count: file.count, direction: 1), cached())
+        }
+        #expect(values == (0..<file.count).map(file.value))
+        #expect(during.subtracting(before).count < 200 && view.source.limit > 900)
+        #expect(before.isSubset(of: cached()) && cached().subtracting(before).count < 20)
+      }
+    }
+  }
+
   @Test(arguments: [1_200, 10_000], [(1, true), (1, false), (-1, true), (-1, false)])
   func aScanOfAKnownExtentRequestsExactlyItsPages(size: Int, shape: (direction: Int, hasLimit: Bool)) throws {
     let file = try ColdFile(count: 3_000, size: size, isAged: true)
