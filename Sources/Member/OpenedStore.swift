@@ -15,4 +15,6 @@ package protocol OpenedStore {
   /// Nil for a replica.
   var log: WAL? { get }
   var hasHistoryID: Bool { get }
+  /// See `HistoryRecord.isDiverged`.
+  var isDiverged: Bool { get }
 }

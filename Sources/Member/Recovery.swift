@@ -44,6 +44,7 @@ package struct Recovered: OpenedStore {
   package var revision: UInt64 { summary.revision }
   package var log: WAL? { opened.log }
   package var hasHistoryID: Bool { history.id != 0 }
+  package var isDiverged: Bool { history.isDiverged }
 
   /// The initial members of a cluster start at index 1, with data only if they were restored from a snapshot.
   var hasState: Bool { opened.rescuedCommit ?? opened.handed > 1 || summary.revision > Store.firstRevision }

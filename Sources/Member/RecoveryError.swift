@@ -17,6 +17,8 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case badIdentity(path: String, why: String)
   /// --wal-dir differs from the directory that holds the WAL.
   case logElsewhere(log: String, wanted: String)
+  /// A separate WAL belongs to the data directory `owner`, which may have been moved.
+  case logOfAnother(log: String, owner: String, exists: Bool)
   /// A restore never overwrites existing data.
   case directoryNotEmpty(path: String)
   /// --initial-cluster-state is `existing`, but the directory is empty and the flags name no other member.
@@ -80,6 +82,11 @@ extension RecoveryError: CustomStringConvertible {
     case .logElsewhere(let log, let wanted):
       "the write-ahead log is in \(log), not in \(wanted): stop the server, move the log's files to the new directory "
         + "and remove the old one, or start without --wal-dir"
+    case .logOfAnother(let log, let owner, let exists):
+      "the write-ahead log in \(log) belongs to the data directory \(owner)"
+        + (exists
+          ? ", and a copy must not write to it. To copy a member's data, save and restore a snapshot"
+          : ". If you have moved that directory here, start the server once with --wal-dir \(log)")
     case .directoryNotEmpty(let path): "\(path) exists and is not empty: restore to another directory"
     case .nothingToJoin(let path):
       "cannot join a cluster: \(path) holds no store and --initial-cluster-state is existing, but --initial-cluster "

@@ -135,7 +135,7 @@ package final class Node: @unchecked Sendable {
     }
     server = KVServer(context, watch: watch, shrink: shrink, v2: v2, options.services(recovered.log))
     driver = try Node.driver(recovered, context, options, signal: signal, apply: apply, server: server, directory)
-    comparison = ComparisonThread(context, options.comparison)
+    comparison = ComparisonThread(context, watch.feed, options.comparison)
     let parts: [(any Service)?] = [checkpointThread, shrink, watch, apply, driver, server, v2, comparison]
     threads = parts.compactMap { $0 } + Node.maintenance(context, options)
   }

@@ -57,7 +57,7 @@ package final class KVServer: Service {
     (member, users, leases) = (options.member, options.users, options.leases)
     (requestLimit, txnOperationsMax) = (options.requestLimit, options.txnOperationsMax)
     snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: context.logger)
-    hashes = HashService(store, status: status, sink: sink)
+    hashes = HashService(store, inbox: context.inbox, sink: sink)
     reads = LongReads(store, sink: sink)
     deletions = DeletionGate(context, requestLimit: requestLimit)
     logins = PasswordThreads("logins", niceness: 5, sink: sink)

@@ -97,16 +97,16 @@ extension PlainSocket {
       let responses = try ask(server, request + post("kv/range", #"{"key":"a2V5"}"#))
       #expect(codes(responses) == ["200", "200"])
       var file = Data()
-      var left: [Int] = []
+      var ends: [Int] = []
       for line in responses.components(separatedBy: #"{"result":"#).dropFirst() {
         let blob = try #require(line.components(separatedBy: #""blob":""#).last?.prefix { $0 != "\"" })
         let bytes = try #require(Data(base64Encoded: String(blob)))
         #expect(!bytes.isEmpty && bytes.count <= 32 << 10)
         file += bytes
         let rest = line.components(separatedBy: #""remaining_bytes":""#).dropFirst().first?.prefix { $0 != "\"" }
-        if let rest, let count = Int(rest) { left.append(count + file.count) }
+        if rest == nil { ends.append(file.count) }
       }
-      #expect(file.count > 1_200_000 && left.allSatisfy { $0 == file.count })
+      #expect(file.count > 1_200_000 && ends == [file.count - 32, file.count])
       let folder = try TemporaryDirectory()
       try file.write(to: URL(fileURLWithPath: folder.path + "/snapshot"))
       try SnapshotReader(folder.path + "/snapshot").verify()
@@ -295,14 +295,14 @@ extension PlainSocket {
 
   @Test func httpSendsCORSHeadersOnlyToAllowedOriginsAndRejectsUnlistedHostHeaders() throws {
     var options = HTTPOptions()
-    options.origins = ["http://good"]
-    options.hosts = ["localhost"]
+    options.browsers.origins = ["http://good"]
+    options.browsers.hosts = ["localhost"]
     let server = try RunningServer(.auto, http: options)
     defer { server.stop() }
     let good = try ask(server, "GET /health HTTP/1.1\r\nHost: LOCALHOST:2379\r\nOrigin: http://good\r\n\r\n")
     #expect(codes(good) == ["200"] && good.contains("Access-Control-Allow-Origin: http://good\r\n"))
     let other = try ask(server, "GET /health HTTP/1.1\r\nHost: localhost\r\nOrigin: http://bad\r\n\r\n")
-    #expect(codes(other) == ["200"] && !other.contains("Access-Control"))
+    #expect(codes(other) == ["403"] && !other.contains("Access-Control"))
     #expect(codes(try ask(server, "GET /health HTTP/1.1\r\nHost: evil.example\r\n\r\n")) == ["421"])
     #expect(codes(try ask(server, "OPTIONS /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n\r\n")) == ["200"])
   }

@@ -140,7 +140,7 @@ private func guardedServer(_ adjust: @escaping (inout NodeOptions) -> Void = { _
     let (server, _) = try guardedServer { $0.servesV2 = true }
     defer { server.stop() }
     let socket = try PlainSocket(server.port)
-    try socket.send(Array("GET /v2/keys/ HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
+    try socket.send(Array("GET /v2/keys/ HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".utf8))
     #expect(try socket.text().hasPrefix("HTTP/1.1 401 "))
   }
 

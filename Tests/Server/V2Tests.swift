@@ -213,7 +213,7 @@ private final class V2Store {
   private func ask(_ server: RunningServer, _ method: String, _ target: String, _ form: String = "") throws -> String {
     let socket = try PlainSocket(server.port)
     let fields = "Content-Type: application/x-www-form-urlencoded\r\nContent-Length: \(form.utf8.count)"
-    try socket.send("\(method) \(target) HTTP/1.1\r\nHost: x\r\n\(fields)\r\n\r\n\(form)")
+    try socket.send("\(method) \(target) HTTP/1.1\r\nHost: localhost\r\n\(fields)\r\n\r\n\(form)")
     socket.finishSending()
     return try socket.text()
   }
@@ -243,7 +243,7 @@ private final class V2Store {
     defer { server.stop() }
     func watch(_ target: String) throws -> PlainSocket {
       let socket = try PlainSocket(server.port)
-      try socket.send("GET /v2/keys\(target) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+      try socket.send("GET /v2/keys\(target) HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
       // The response header arrives once the watch is registered.
       _ = try socket.receive(exactly: 15)
       return socket

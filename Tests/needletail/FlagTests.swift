@@ -110,7 +110,7 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
     }
   }
 
-  @Test func incompleteOrConflictingTLSFlagsAreRejectedForHTTPSURLsAndOnlyWarnForHTTP() throws {
+  @Test func incompleteOrConflictingTLSFlagsAreRejected() throws {
     let https = ["--listen-client-urls", "https://127.0.0.1:1"]
     let pair = ["--cert-file", "c", "--key-file", "k"]
     for (words, part) in [
@@ -135,9 +135,12 @@ private func rejection(of words: [String], environment: [String: String] = [:]) 
         FlagValues(words, environment: [:], table: .server) { (_) throws(FlagError) in try ConfigFile([]) }
       ).security
     }
-    // Without an https URL, the TLS flags have no effect.
-    let plain = try security(pair + ["--client-cert-auth", "--auto-tls"])
-    #expect(plain.options == nil && plain.warnings.count == 4)
+    // Without an https URL, the TLS flags have no effect, which is an error for those that restrict access.
+    let plain = try security(pair + ["--auto-tls", "--client-cert-auth=false", "--client-crl-file="])
+    #expect(plain.options == nil && plain.warnings.count == 3)
+    for restriction in ["--client-cert-auth", "--client-crl-file=l", "--client-cert-allowed-cn=a"] {
+      #expect(rejection(of: pair + [restriction])?.description.contains("would be ignored") == true)
+    }
     #expect(try security(https + pair).options?.verifies == false)
     // As in etcd, a trusted CA file by itself requires client certificates.
     #expect(try security(https + pair + ["--trusted-ca-file", "a"]).options?.verifies == true)

@@ -34,7 +34,7 @@ extension Calls {
     if let failure = context.latch.failure { return failure }
     let node = server.status
     if node.isStopping.load(ordering: .relaxed) { return "etcdserver: server stopped" }
-    if let damage = node.scrub.healthProblem { return damage }
+    if let damage = node.corruption { return damage }
     // Without a leader, neither writes nor linearizable reads can be served.
     if !excludingLeader, !node.isSoleVoter.load(ordering: .relaxed), node.leader.load(ordering: .relaxed) == 0 {
       return "RAFT NO LEADER"

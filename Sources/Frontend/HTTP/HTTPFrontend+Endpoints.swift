@@ -107,7 +107,7 @@ extension HTTPFrontend {
   private func failure(_ calls: inout Calls, of check: HealthCheck, _ readFailure: StatusError?) -> String? {
     switch check {
     case .dataCorruption:
-      if let damage = calls.server.status.scrub.healthProblem { return damage }
+      if let damage = calls.server.status.corruption { return damage }
       return calls.server.status.alarms.list.contains { $0.kind == .corrupt } ? "alarm activated: CORRUPT" : nil
     case .nonLearner: return calls.server.status.isLearner.load(ordering: .relaxed) ? "not supported for learner" : nil
     case .serializableRead, .linearizableRead:

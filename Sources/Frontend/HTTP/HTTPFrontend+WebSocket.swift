@@ -21,7 +21,8 @@ extension HTTPFrontend {
     let exchange = HTTPConnection.made(for: connection).begin(route, responseOptions, head, now_ns: calls.now_ns)
     noteLeaderRequirement(connection, exchange)
     // A browser adds the cookie for any site, so a cross-origin request may use it only if --cors lists the origins.
-    let mayUseCookie = !isFromAnotherOrigin(head) || calls.context.http.origins != nil
+    let mayUseCookie =
+      !BrowserPolicy.Request(head, connection).isFromAnotherOrigin || calls.context.http.browsers.origins != nil
     // Keep the token even while authentication is disabled, because it may be enabled before a message arrives.
     exchange.token =
       (mayUseCookie ? handshake.cookieToken : nil) ?? handshake.protocolToken ?? Array(head.authorization)

@@ -92,12 +92,9 @@ struct HTTPFrontend: Frontend {
       guard gateway == nil, !isV2 else { return reject(connection, 503, "too many connections\n") }
       responseOptions.keepsAlive = false
     }
-    guard isServed(&calls, head.host) else {
+    if let (code, text) = calls.context.http.browsers.rejection(of: .init(head, connection, isV2: isV2)) {
       responseOptions.keepsAlive = false
-      return respond(connection, responseOptions, 421, "the request's host is not listed in --host-whitelist\n")
-    }
-    if responseOptions.allowedOrigin == nil, isCallFromAnotherSite(head) {
-      return reject(connection, 403, "the request's origin is not listed in --cors\n")
+      return respond(connection, responseOptions, code, text)
     }
     if let path = CleanPath.of(head.path) {
       if head.hasBody { responseOptions.keepsAlive = false }
@@ -123,37 +120,9 @@ struct HTTPFrontend: Frontend {
     responseOptions.keepsAlive = head.keepsAlive
     responseOptions.isHead = head.method.elementsEqual("HEAD".utf8)
     responseOptions.supportsChunked = head.minorVersion >= 1
-    if let origins = calls.context.http.origins {
-      let origin = String(decoding: head.origin, as: UTF8.self)
-      if origins.contains(origin) { responseOptions.allowedOrigin = origin }
-    } else {
-      responseOptions.allowedOrigin = "*"
-    }
+    responseOptions.allowedOrigin = calls.context.http.browsers.allowedOrigin(
+      String(decoding: head.origin, as: UTF8.self))
     return responseOptions
-  }
-
-  /// Whether this is a cross-origin request that CORS headers alone cannot stop. A browser sends a form's POST without
-  /// a preflight, and hiding the response from the page would not undo the write. A browser applies no CORS rules at
-  /// all to a WebSocket.
-  private func isCallFromAnotherSite(_ head: HTTPRequestHeader) -> Bool {
-    guard isFromAnotherOrigin(head) else { return false }
-    return head.requestsWebSocket || !["GET", "HEAD", "OPTIONS"].contains { head.method.elementsEqual($0.utf8) }
-  }
-
-  func isFromAnotherOrigin(_ head: HTTPRequestHeader) -> Bool {
-    !head.origin.isEmpty && !["http://", "https://"].contains { head.origin.elementsEqual(Array($0.utf8) + head.host) }
-  }
-
-  /// Whether --host-whitelist allows the host. The port is ignored.
-  private func isServed(_ calls: inout Calls, _ host: UnsafeRawBufferPointer) -> Bool {
-    guard let hosts = calls.context.http.hosts else { return true }
-    var name = String(decoding: host, as: UTF8.self).lowercased()[...]
-    if name.hasPrefix("["), let end = name.firstIndex(of: "]") {
-      name = name[name.index(after: name.startIndex)..<end]
-    } else if let colon = name.lastIndex(of: ":") {
-      name = name[..<colon]
-    }
-    return hosts.contains(String(name))
   }
 
   /// Sends an error and closes the connection, for a request that cannot be read any further.
@@ -226,5 +195,13 @@ struct HTTPFrontend: Frontend {
     case .truncated: fail(&calls, connection, exchange, StatusError(.invalidArgument, "unexpected EOF"), closing: true)
     case .stalled, .greetingTimeout, .left: reject(connection, 408, "the request was not finished\n")
     }
+  }
+}
+
+extension BrowserPolicy.Request {
+  init(_ head: HTTPRequestHeader, _ connection: ConnectionPointer, isV2: Bool = false) {
+    self.init(
+      origin: String(decoding: head.origin, as: UTF8.self), host: String(decoding: head.host, as: UTF8.self),
+      isSecure: connection.pointee.isSecure, isV2OnLoopback: isV2 && connection.pointee.client.name.address.isLoopback)
   }
 }

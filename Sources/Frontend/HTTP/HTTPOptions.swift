@@ -2,10 +2,7 @@
 import NeedletailTransport
 
 package struct HTTPOptions: Sendable {
-  /// The allowed CORS origins; nil allows all.
-  package var origins: [String]?
-  /// The allowed host names, in lower case; nil allows all.
-  package var hosts: [String]?
+  package var browsers = BrowserPolicy()
   /// Whether /metrics has a histogram of handling times for each method.
   package var showsHandlingTimes = true
   /// False: the paths of the JSON gateway return 404.

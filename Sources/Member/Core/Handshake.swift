@@ -68,7 +68,8 @@ struct Handshake {
       return PeerRejection(
         .otherOrigin,
         "members \(hex(hello.from)) and \(hex(identity.memberID)) began with different data. Restore all members of a "
-          + "cluster from the same snapshot file. Remove a member that has lost its data directory, and add it again")
+          + "cluster from the same snapshot file, with the same --bump-revision. Remove a member that has lost its data "
+          + "directory, and add it again")
     }
     return contradicts(hello.history) ? otherHistory(hello.from) : nil
   }

@@ -26,6 +26,7 @@ struct History {
 
   var needsID: Bool { wanted.id == 0 && isSupported }
   var isForced: Bool { wanted.isForced }
+  var isDiverged: Bool { wanted.isDiverged }
   var lastKnownMembers: [MemberRecord] { wanted.members }
 
   func claim(appliedTerm: UInt64) -> HistoryClaim {
@@ -37,6 +38,11 @@ struct History {
   mutating func adopt(_ id: UInt64) {
     assert(needsID && id != 0)
     wanted.id = id
+    schedule()
+  }
+
+  mutating func set(isDiverged: Bool) {
+    wanted.isDiverged = isDiverged
     schedule()
   }
 

@@ -81,8 +81,9 @@ extension MemberCore {
     snapshots.fetch(fromOneOf: peers.routedPeers, now_ns: now_ns, &effects)
   }
 
-  /// Serves a peer's request for a snapshot chunk, unless this member has no data of its own yet.
+  /// Serves a peer's request for a snapshot chunk, unless this member has no data of its own yet, or the wrong data.
   mutating func serveSnapshot(_ request: MemberRequest, _ effects: inout Effects) {
+    guard !history.isDiverged else { return effects.reject(request.reply, .corrupt) }
     guard !membership.table.records.isEmpty else {
       return effects.reject(request.reply, StatusError(.notFound, "needletail: this member has no data yet"))
     }

@@ -172,6 +172,7 @@ extension MemberCore {
       }
       if history.needsID { agreeOnHistory(&effects) }
       if node.isRescuing, lifecycle.stopBy_ns == nil { continueRescue(&effects) }
+      if history.isDiverged { giveUpLeadership() }
       advise(&effects)
     }
     if firstContact.isWaiting { awaitPeers(&effects) }
@@ -199,6 +200,20 @@ extension MemberCore {
     else { return }
     // Pause between transfer attempts, because each blocks writes for up to an election timeout.
     if leadership.transfer(node, to: successor, pause_ns: 3 * options.election_ns, now_ns: now_ns) { needsTurn = true }
+  }
+
+  /// A member whose data differs still campaigns, because its log is intact and may be the only complete one. It then
+  /// leads only until another voter has every committed entry.
+  private mutating func giveUpLeadership() {
+    guard node.standing.role == .leader else { return }
+    let (progress, committed, pause_ns) = (node.raft.progress, node.standing.committed, 3 * options.election_ns)
+    let ready = node.raft.config.voters.incoming.ids.filter(peers.isActive).filter {
+      progress[$0]?.match ?? 0 >= committed
+    }
+    guard !ready.isEmpty else { return }
+    // They take turns, because one may be unable to campaign.
+    let successor = ready[Int(now_ns / pause_ns) % ready.count]
+    if leadership.transfer(node, to: successor, pause_ns: pause_ns, now_ns: now_ns) { needsTurn = true }
   }
 
   /// The connected voter with the highest match index.

@@ -139,6 +139,7 @@ package struct MemberCore: ~Copyable {
       do { try node.log.dropSpares() } catch { throw .log(error) }
     case .checkpointed(let index): retention.checkpointed(through: index)
     case .quotaExcess(let index): quotaAlarm.take(excessIndex: index)
+    case .diverged(let isDiverged): history.set(isDiverged: isDiverged)
     case .chunkWritten(let id, let failure): snapshots.chunkWritten(id, failure: failure, now_ns: now_ns, &effects)
     case .verified(let id, let result): snapshots.verified(id, result, node, now_ns: now_ns, &effects)
     case .installed(let summary):

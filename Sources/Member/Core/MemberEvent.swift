@@ -50,6 +50,8 @@ package enum MemberEvent: @unchecked Sendable {
   case checkpointed(index: UInt64)
   /// The result of `QuotaExcess.update` has changed.
   case quotaExcess(index: UInt64)
+  /// `NodeStatus.isDiverged` has changed.
+  case diverged(Bool)
 
   case chunkWritten(TransferID, failure: String?)
   /// The snapshot file is verified. The result is its last entry.

@@ -21,6 +21,8 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
   case failed
   /// The upstream denies this replica's identity. A member is never in this state.
   case denied
+  /// A voter or learner whose data differs from a quorum's. Only clients see this state: Raft continues as before.
+  case diverged
 
   /// Whether the member's auth state is unknown. Callers must not treat that as auth being disabled.
   @inlinable package var isCatchingUp: Bool { self == .joining || self == .rescuing || self == .recovering }
@@ -33,7 +35,7 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
     case .learner: [.voter, .draining, .removed, .failed]
     case .voter: [.draining, .removed, .failed]
     case .draining: [.removed, .failed]
-    case .removed, .failed, .denied: []
+    case .removed, .failed, .denied, .diverged: []
     }
   }
 
@@ -44,7 +46,9 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
     case .joining, .rescuing, .recovering:
       request == .unauthenticated || request == .status ? .serve : .wait(.catchingUp)
     case .learner:
-      request == .local || request == .status || (request == .read && learnerReads) ? .serve : .reject(.notForLearners)
+      request == .local || request == .snapshot || request == .status || (request == .read && learnerReads)
+        ? .serve : .reject(.notForLearners)
+    case .diverged: request == .local || request == .read || request == .otherOnKeys ? .reject(.corrupt) : .serve
     case .voter: .serve
     case .draining, .removed, .failed: .reject(.stopped)
     case .denied: request == .unauthenticated ? .serve : .reject(.permissionDenied)
@@ -58,19 +62,25 @@ package enum RequestClass: CaseIterable, Sendable {
   /// The Status RPC. It is served while catching up, when operators need it most. It reveals no more than /metrics,
   /// which needs no user.
   case status
-  /// Snapshot and serializable reads, which a member can serve from its own data, however old.
+  case snapshot
+  /// Serializable reads, which a member can serve from its own data, however old.
   case local
   /// Linearizable ranges, and read-only transactions.
   case read
+  /// Writes, watches, locks and elections.
+  case otherOnKeys
   case other
 
   package init(_ rpc: RPC, _ body: UnsafeRawBufferPointer) {
     switch rpc {
     case .status: self = .status
-    case .snapshot: self = .local
+    case .snapshot: self = .snapshot
     // A malformed request gets the error of its handler.
     case .range, .rangeStream: self = (try? RangeRequestView(body))?.serializable ?? true ? .local : .read
-    case .txn: self = (try? Transaction(parsing: body, partsMax: 1 << 14))?.isReadOnly == true ? .read : .other
+    case .txn:
+      self = (try? Transaction(parsing: body, partsMax: 1 << 14))?.isReadOnly == true ? .read : .otherOnKeys
+    case .put, .deleteRange, .compact, .watch, .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign:
+      self = .otherOnKeys
     default: self = rpc.access == .nobody ? .unauthenticated : .other
     }
   }

@@ -105,13 +105,14 @@ package final class MemberInbox: Sendable {
 
   /// A request about leases or members, or one for the member `target`. Its one response comes through the sink.
   package func submit(
-    _ rpc: RPC, _ body: [UInt8], reply: ReplyAddress, by caller: Proposer, target: NodeID? = nil, wakes: Bool = true
+    _ rpc: RPC, _ body: [UInt8], reply: ReplyAddress, by caller: Proposer, target: NodeID? = nil,
+    timeout_ns: UInt64? = nil, wakes: Bool = true
   ) throws(StatusError) {
     guard !status.isStopping.load(ordering: .relaxed) else { throw .stopped }
     let now_ns = clock()
     let request = MemberRequest(
       rpc: rpc, body: body, reply: reply, caller: caller, target: target, received_ns: now_ns,
-      deadline_ns: now_ns + options.requestTimeout_ns)
+      deadline_ns: now_ns + (timeout_ns ?? options.requestTimeout_ns))
     guard offer(.request(request), bytes: body.count, wakes: wakes) else { throw .tooManyRequests }
   }
 

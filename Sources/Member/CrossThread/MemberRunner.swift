@@ -77,6 +77,8 @@ package final class MemberRunner {
     step(.logReady, now)
     let isStalled = status.isApplyStalled.load(ordering: .relaxed)
     if isStalled != core.store.isStalled { step(.applyStalled(isStalled), now) }
+    let isDiverged = status.isDiverged.load(ordering: .relaxed)
+    if isDiverged != core.history.isDiverged { step(.diverged(isDiverged), now) }
     let excess = inbox.reports.excessIndex
     if excess != core.quotaAlarm.excessIndex { step(.quotaExcess(index: excess), now) }
     let index = status.checkpointed.load(ordering: .acquiring)

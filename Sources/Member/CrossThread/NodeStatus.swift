@@ -19,6 +19,8 @@ package final class NodeStatus: Sendable {
   package let isOnlyMember = Atomic<Bool>(true)
   /// See `MemberCore.learnerReads`.
   package let learnerReads = Atomic<Bool>(false)
+  /// See `MemberState.diverged`. The comparison thread writes it, and then wakes the core.
+  package let isDiverged: Atomic<Bool>
   private let stateWord = Atomic<UInt8>(MemberState.bootstrapping.rawValue)
   package let requestTimeout_ns: UInt64
   package let users = UserBoard()
@@ -86,6 +88,9 @@ package final class NodeStatus: Sendable {
   package let replica: ReplicaBoard?
   /// The results of the database file's scrub.
   package let scrub = ScrubMetrics()
+  /// The background comparisons that had a result, and the members whose hash differed in the last.
+  package let hashComparisons = Atomic<UInt64>(0)
+  package let hashMismatches = Atomic<Int>(0)
   /// No more proposals are admitted.
   package let isStopping = Atomic<Bool>(false)
 
@@ -99,6 +104,7 @@ package final class NodeStatus: Sendable {
     committed = Atomic(max(recovered.applied, recovered.rest.lastIndex))
     applied = Atomic(recovered.applied)
     hasHistoryID = Atomic(recovered.hasHistoryID)
+    isDiverged = Atomic(recovered.isDiverged)
     replica = recovered.store.isReplica ? ReplicaBoard() : nil
     checkpointed = Atomic(recovered.store.database.durableWords[StoreWord.appliedIndex])
     proposalsPending.store(recovered.rest.count, ordering: .relaxed)
@@ -118,8 +124,9 @@ package final class NodeStatus: Sendable {
   /// Read this before `users.isEnabled`. That flag is up to date only if the state is not `isCatchingUp`.
   package var state: MemberState {
     let state = MemberState(rawValue: stateWord.load(ordering: .acquiring)) ?? .failed
-    let isServing = state == .voter || state == .learner
-    return isServing && users.isProvisional.load(ordering: .acquiring) ? .recovering : state
+    guard state == .voter || state == .learner else { return state }
+    if users.isProvisional.load(ordering: .acquiring) { return .recovering }
+    return isDiverged.load(ordering: .acquiring) ? .diverged : state
   }
 
   /// The one rule for serving a linearizable read. Call it after the read has arrived, and before its snapshot is pinned.
@@ -130,7 +137,13 @@ package final class NodeStatus: Sendable {
 
   /// A quorum has elected a leader, and this member follows it and serves requests. A replica needs no leader.
   package var hasJoinedQuorum: Bool {
-    (leader.load(ordering: .acquiring) != 0 || replica != nil) && (state == .voter || state == .learner)
+    (leader.load(ordering: .acquiring) != 0 || replica != nil) && [.voter, .learner, .diverged].contains(state)
+  }
+
+  /// Why the member's data cannot be trusted, for the health checks. Nil if no corruption is known.
+  package var corruption: String? {
+    guard isDiverged.load(ordering: .acquiring) else { return scrub.healthProblem }
+    return "CORRUPT: this member's data differs from that of a quorum"
   }
 
   /// Words that every reactor reads are written only when they change.

@@ -5,7 +5,7 @@
 //   D/member/origin     a hash of the data that an initial member began with: OriginFile.swift
 //   D/member/history    the history's ID and the last known members: HistoryFile.swift
 //   D/member/db         the database
-//   D/member/wal/       WAL segments; also held with flock, because a copy of D may link to the same directory
+//   D/member/wal/       WAL segments, or a link to them: LogOwner.swift. Also held with flock
 //
 // A replica has no origin, history or WAL. ReplicaFiles.swift describes its own files.
 import Glibc
@@ -22,6 +22,7 @@ package final class DataDirectory: MemberDirectory {
   package var logPath: String { path + "/member/wal" }
   private var lock: Int32
   private var logLock: Int32 = -1
+  private var logOwner: LogOwner?
 
   /// Opens and locks the directory, and creates it if it is missing. `log` is a separate directory for the WAL.
   /// `identity` is used only for a new directory.
@@ -42,7 +43,9 @@ package final class DataDirectory: MemberDirectory {
             : "this is a replica's data directory: start with --replica-of, or choose another --data-dir")
       }
       if isReplica { return }
-      if let log { try DataDirectory.place(log: path + "/member/wal", in: log) }
+      if let log { try DataDirectory.makeDirectory(log) }
+      logOwner = try LogOwner(of: log ?? logPath, for: path, hasNamed: log != nil)
+      if let log { try DataDirectory.place(log: logPath, in: log) }
       try DataDirectory.makeDirectory(logPath)
       logLock = try DataDirectory.takeLock(logPath, O_RDONLY | O_DIRECTORY, of: logPath)
     } catch {
@@ -201,8 +204,9 @@ extension DataDirectory {
     try save(parts: .tree)
   }
 
-  /// Records that the database and the WAL exist on disk. Neither is ever created again.
+  /// Records that the database and the WAL exist on disk, and belong together. Neither is ever created again.
   package func markComplete() throws(RecoveryError) {
+    try logOwner.take()?.record()
     guard identityFile.parts != .all || identityFile.version != IdentityFile.version else { return }
     do throws(RecoveryError) { try save(parts: .all) } catch {
       // On a full disk, the upgrade can wait for a later start.

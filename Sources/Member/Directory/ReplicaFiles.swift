@@ -89,4 +89,5 @@ package struct OpenedReplica: OpenedStore {
   package var replayed: UInt64 { 0 }
   package var log: WAL? { nil }
   package var hasHistoryID: Bool { false }
+  package var isDiverged: Bool { false }
 }

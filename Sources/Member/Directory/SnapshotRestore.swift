@@ -67,6 +67,11 @@ package enum SnapshotRestore {
     return try stage(in: staging, moving: "/member", to: target, fill)
   }
 
+  /// Whether the directory was restored without a list of members, and no server has started on it yet.
+  package static func awaitsStartAlone(_ path: String) -> Bool {
+    (try? IdentityFile.load(path + "/member"))?.parts == .tree && HistoryFile(in: path).load()?.isAloneByDefault == true
+  }
+
   /// Fills the new directory `staging`, renames its `part` to the same part of `target`, and removes the rest.
   private static func stage(
     in staging: String, moving part: String, to target: String, _ fill: (String) throws(RecoveryError) -> UInt64
@@ -95,6 +100,11 @@ package enum SnapshotRestore {
     // The first start creates the WAL.
     let file = IdentityFile(options.cluster.identity, parts: .tree)
     try file.save(member)
+    if options.cluster.initialMembers.isEmpty {
+      var history = HistoryRecord()
+      history.isAloneByDefault = true
+      try HistoryFile(in: directory).save(history)
+    }
     let revision =
       EtcdSnapshot.isOne(snapshot)
       ? try fillFromEtcd(member + "/db", snapshot, file.store, options, progress)

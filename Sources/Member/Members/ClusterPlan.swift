@@ -39,6 +39,10 @@ package struct ClusterPlan: Sendable, Equatable {
     initialMembers.isEmpty ? [InitialMember(name: name, peerURLs: peerURLs)] : initialMembers
   }
 
+  /// Whether an empty directory could be that of the wiped first member of a cluster that has grown. Members on other
+  /// machines cannot reach the default peer URL.
+  package var mayReplaceFirstMember: Bool { everybody.count == 1 && !joins && peerURLs != ClusterPlan().peerURLs }
+
   /// The IDs for a new data directory.
   package var identity: StoreIdentity {
     if let joined { return joined.identity }

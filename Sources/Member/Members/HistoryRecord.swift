@@ -16,6 +16,10 @@ package struct HistoryRecord: Equatable, Sendable {
   package internal(set) var isSuperseded = false
   /// The directory was restored from a snapshot. The database shows that only if the snapshot had a write.
   var isRestored = false
+  /// The restore was given no list of members.
+  var isAloneByDefault = false
+  /// The last comparison has shown that the data differs from a quorum's. A restart must not serve it meanwhile.
+  var isDiverged = false
   /// The last known members, for a start without a member table. Empty if there is no other member.
   package internal(set) var members: [MemberRecord] = []
 
@@ -34,7 +38,8 @@ extension HistoryRecord {
 
   var bytes: [UInt8] {
     var out: [UInt8] = []
-    let flags: UInt64 = (isForced ? 1 : 0) | (isSuperseded ? 2 : 0) | (isRestored ? 4 : 0)
+    let flags = [isForced, isSuperseded, isRestored, isAloneByDefault, isDiverged].reversed()
+      .reduce(UInt64(0)) { $0 << 1 | ($1 ? 1 : 0) }
     for number in [Self.magic, id, flags] { out.appendNumber(number) }
     for member in members { out.appendField(member.bytes) }
     out.appendNumber(Self.checksum(out[...]))
@@ -48,6 +53,7 @@ extension HistoryRecord {
       let id = try? reader.number(), let flags = try? reader.number()
     else { return nil }
     (self.id, isForced, isSuperseded, isRestored) = (id, flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+    (isAloneByDefault, isDiverged) = (flags & 8 != 0, flags & 16 != 0)
     while !reader.isAtEnd {
       guard let member = (try? reader.field())?.withUnsafeBytes({ MemberRecord(bytes: $0) }) else { return nil }
       members.append(member)

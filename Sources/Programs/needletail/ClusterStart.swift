@@ -24,6 +24,9 @@ struct ClusterStart {
     var plan = configuration.options.plan
     plan.clientURLs = clientURLs
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
+      if !configuration.options.node.forcesNewCluster, SnapshotRestore.awaitsStartAlone(configuration.dataDirectory) {
+        try requireSingleMember(plan)
+      }
       plan.adoptInitialMemberURLs(HostLookup.addresses)
       for objection in configuration.objections + [plan.objection].compactMap({ $0 }) { logger.warning("\(objection)") }
       return plan
@@ -40,6 +43,26 @@ struct ClusterStart {
       plan.joined = try JoinProbe.invitation(for: plan, asking: others, security)
     } catch { throw .cluster(error) }
     return plan
+  }
+
+  /// Members that were each restored without --initial-cluster would become as many healthy clusters.
+  private func requireSingleMember(_ plan: ClusterPlan) throws(ServerError) {
+    var plan = plan
+    try discover(&plan)
+    guard plan.initialMembers.count > 1 else { return }
+    let (path, log) = (configuration.dataDirectory, configuration.walDirectory.map { " --wal-dir \($0)" } ?? "")
+    throw .cluster(
+      JoinError(
+        "\(path) was restored as a cluster of one member, but this start lists \(plan.initialMembers.count). Remove the "
+          + "directory, and restore the same file on each member with its own name and URLs: needletailctl snapshot "
+          + "restore FILE --data-dir \(path)\(log) --name \(plan.name) --initial-cluster \(Self.members(of: plan)) "
+          + "--initial-cluster-token \(plan.token) --initial-advertise-peer-urls \(plan.peerURLs.joined(separator: ","))"
+      ))
+  }
+
+  /// In the syntax of --initial-cluster.
+  private static func members(of plan: ClusterPlan) -> String {
+    plan.initialMembers.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" } }.joined(separator: ",")
   }
 
   /// How long a first start waits for DNS records, as in etcd. An orchestrator may publish them after it starts the
@@ -69,8 +92,7 @@ struct ClusterStart {
   private func discover(_ plan: inout ClusterPlan) throws(ServerError) {
     guard let discovery = configuration.cluster.discovery else { return }
     do throws(JoinError) { plan.initialMembers = try discovery.initialMembers(plan) } catch { throw .cluster(error) }
-    let found = plan.initialMembers.flatMap { founder in founder.peerURLs.map { "\(founder.name)=\($0)" } }
-    logger.info("got bootstrap from DNS", metadata: ["initial-cluster": "\(found.joined(separator: ","))"])
+    logger.info("got bootstrap from DNS", metadata: ["initial-cluster": "\(Self.members(of: plan))"])
   }
 
   /// Repeats DNS discovery for an interrupted first start. False if discovery is not configured.
@@ -80,9 +102,15 @@ struct ClusterStart {
     return configuration.cluster.discovery != nil
   }
 
-  /// Opens the peer listeners. A failure on the default port is not fatal, because several single-member servers may
-  /// share a machine.
   func listen() throws(ServerError) -> [PeerListener] {
+    let sockets = try openListeners()
+    guard !sockets.isEmpty, let objection = configuration.cluster.security.objection else { return sockets }
+    for socket in sockets { close(socket.descriptor) }
+    throw .cluster(JoinError(objection))
+  }
+
+  /// A failure on the default port is not fatal, because several single-member servers may share a machine.
+  private func openListeners() throws(ServerError) -> [PeerListener] {
     guard let addresses = configuration.cluster.listenAddresses else {
       do throws(ReactorError) {
         return try ClusterConfiguration.defaultListener.listen().map { PeerListener($0, isSecure: false) }

@@ -55,10 +55,19 @@ struct Configuration {
     options.node.autoCompaction.mode = try flags.autoCompaction()
     cluster = try ClusterConfiguration(flags, &options.plan)
     if flags.isOn(.leaseReads), flags[.readLeases] == nil { options.node.consensus.readLeases = .leader }
+    options.node.comparison.raisesAlarm = flags[.corruptCheckTime] != nil
     configuredRequestBytes = options.node.requestLimit
+    options.http.browsers.ownNames = ownNames
     deriveLimits(flags)
     try deriveTimeouts()
     try checkAddresses()
+  }
+
+  private var ownNames: [String] {
+    let advertised = ((advertisedURLs ?? []) + options.plan.peerURLs).compactMap { ListenURL($0) }
+    return (clientAddresses + httpAddresses + metricsAddresses + advertised).compactMap {
+      if case .tcp(let host, _) = $0.address { host.lowercased() } else { nil }
+    }
   }
 
   private mutating func deriveLimits(_ flags: FlagValues) {

@@ -10,10 +10,18 @@ struct PeerSecurityConfiguration: Sendable {
   /// The source address of an incoming peer connection must match its certificate.
   let checksOrigins: Bool
   private(set) var warnings: [FlagValues.Warning] = []
+  /// Why the server must not open a peer port: a restriction of access would be ignored.
+  private(set) var objection: String?
 
   /// `others` holds the advertised peer URLs of this member and of the other initial members.
   init(_ flags: FlagValues, listeners: [ListenURL], others: [String]) throws(FlagError) {
     checksOrigins = !flags.isOn(.peerSkipClientSANVerification)
+    objection = flags.peerObjection
+    if listeners.allSatisfy({ $0.mode == .plain }), let flag = FlagTable.peerRestrictions.first(where: flags.isSet) {
+      objection =
+        "\(flag) would be ignored, because no peer URL begins with https:// or unixs://: change --listen-peer-urls, "
+        + "or remove the setting"
+    }
     let isDefault = flags[.listenPeerURLs] == nil
     warnAboutPlaintext(flags, isDefault ? [ListenURL(ClusterConfiguration.defaultListener)] : listeners)
     let dialsTLS = others.contains { $0.hasPrefix("https:") || $0.hasPrefix("unixs:") }
@@ -78,8 +86,7 @@ struct PeerSecurityConfiguration: Sendable {
           + "hostnames=[\(hosts.joined(separator: " "))])")
     }
     guard flags.text(.peerTrustedCAFile).isEmpty || isAutomatic else { return }
-    let rules: [Flag] = [.peerClientCertAuth, .peerCRLFile, .peerCertAllowedCN, .peerCertAllowedHostname]
-    if let rule = rules.first(where: { flags.isSet($0) }) {
+    if let rule = FlagTable.peerRestrictions.first(where: flags.isSet) {
       throw FlagError(
         description: isAutomatic
           ? "\(rule) needs --peer-cert-file and --peer-trusted-ca-file: --peer-auto-tls certificates have no CA"

@@ -21,6 +21,13 @@ struct SecurityConfiguration: Sendable {
     }
     self.years = years
     let secure = urls.filter { $0.url.mode != .plain }
+    if secure.allSatisfy({ $0.flag == .listenMetricsURLs }),
+      let flag = FlagTable.clientRestrictions.first(where: flags.isSet)
+    {
+      throw FlagError(
+        description: "\(flag) would be ignored, because no client URL begins with https:// or unixs://: "
+          + "change --listen-client-urls, or remove the setting")
+    }
     guard let first = secure.first else {
       warnings = SecurityConfiguration.unused(flags)
       return
@@ -37,10 +44,7 @@ struct SecurityConfiguration: Sendable {
     warnAboutPlaintext(flags, urls)
   }
 
-  private static let files: [Flag] = [
-    .certFile, .keyFile, .clientCertAuth, .trustedCAFile, .clientCRLFile, .clientCertAllowedHostname,
-    .clientCertAllowedCN, .autoTLS,
-  ]
+  private static let files: [Flag] = [.certFile, .keyFile, .trustedCAFile, .autoTLS]
 
   /// If no URL uses TLS, the TLS flags guarantee nothing, so they only cause warnings.
   private static func unused(_ flags: FlagValues) -> [FlagValues.Warning] {
@@ -77,8 +81,7 @@ struct SecurityConfiguration: Sendable {
       throw FlagError(
         description: "--client-cert-auth needs --trusted-ca-file, the CA that verifies client certificates")
     }
-    let rules = [Flag.clientCRLFile, .clientCertAllowedHostname, .clientCertAllowedCN].filter(flags.isSet)
-    if let rule = rules.first, flags.text(.trustedCAFile).isEmpty {
+    if let rule = FlagTable.clientRestrictions.first(where: flags.isSet), flags.text(.trustedCAFile).isEmpty {
       throw FlagError(
         description: "\(rule) needs --trusted-ca-file: without it, client certificates are not requested")
     }

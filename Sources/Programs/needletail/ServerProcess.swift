@@ -74,6 +74,11 @@ struct ServerProcess {
       usesCertificates: configuration.users.usesCertificates, metricsPage: page.render)
     try memberSecurity?.start()
     do { try node.start() } catch { throw .thread(error) }
+    if isNew, replica == nil, options.plan.mayReplaceFirstMember, !awaitFormerPeers(&signals) {
+      reactors.giveUp()
+      node.stop()
+      return 0
+    }
     let others = node.mismatchedMembers()
     guard others.isEmpty else { throw .inconsistent(members: others) }
     try security?.start()
@@ -136,6 +141,13 @@ struct ServerProcess {
       // The failure is already logged. Skip the graceful shutdown, because nothing may be acknowledged after it.
       _exit(1)
     }
+  }
+
+  /// Peers dial at least once a second, and the first that knows this member ends the process: see
+  /// `Handshake.isSuperseded`. False if a signal has come that stops the server.
+  private func awaitFormerPeers(_ signals: inout sigset_t) -> Bool {
+    logger.info("listening for two seconds, in case this member has lost its data and its former peers are running")
+    return (0..<4).allSatisfy { _ in ServerProcess.pause(&signals) }
   }
 
   /// The quota as etcd reports it: 0 becomes the default, and a negative value is unchanged.

@@ -1,8 +1,7 @@
-// etcd's corruption checks: at startup, periodically, and after compactions. Every member hashes its data at the same
-// revision. The leader raises the CORRUPT alarm for a member whose hash differs, and writes are rejected until an
-// operator disarms it.
+// Runs the default `DivergenceCheck`, and the corruption checks that etcd's flags request: at startup, periodically, and
+// after compactions. In those, the leader raises the CORRUPT alarm for a member whose hash differs, and writes are
+// rejected until an operator disarms it.
 import Logging
-import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
@@ -12,8 +11,10 @@ import NeedletailThreads
 package struct ComparisonOptions: Sendable {
   /// Whether to compare at startup, before clients are served.
   package var atStart = false
-  /// The interval of the leader's periodic check. 0 disables it.
-  package var interval_ms: UInt64 = 0
+  /// The interval of the `DivergenceCheck`. 0 disables it.
+  package var interval_ms: UInt64 = 3_600_000
+  /// Whether the leader also makes etcd's periodic check at that interval.
+  package var raisesAlarm = false
   /// Whether the leader compares at each new compacted revision, and how often it checks for one. A hash at that
   /// revision has the least to read.
   package var atCompactions = false
@@ -24,32 +25,31 @@ package struct ComparisonOptions: Sendable {
 
 /// Sendable: the worker is thread-safe. The rest belongs to the thread.
 package final class ComparisonThread: Service, @unchecked Sendable {
-  private static let patience_ns: UInt64 = 8_000_000_000
-  /// How long to wait for members that are not connected.
-  private static let connecting_ns: UInt64 = 2_000_000_000
-
-  private let store: Store
+  private let hashes: HashExchange
+  private let divergence: DivergenceCheck
   private let status: NodeStatus
   private let consensus: MemberInbox
   private let options: ComparisonOptions
   private let logger: Logger
   private let worker: Worker<Replies.Response>
-  private var lastNumber: UInt32 = 0
   /// The last compacted revision at which every member was checked.
   private var comparedCompaction: Int64 = -1
   private let first = Monitor()
   /// The members whose data differed at startup, or nil until that check has finished. Guarded by `first`.
   private var startupMismatches: [UInt64]?
 
-  package init(_ context: ServiceContext, _ options: ComparisonOptions) {
-    (store, consensus, status, logger) = (context.store, context.inbox, context.status, context.logger)
+  package init(_ context: ServiceContext, _ feed: EventFeed, _ options: ComparisonOptions) {
+    (hashes, consensus, status, logger) = (HashExchange(context), context.inbox, context.status, context.logger)
+    divergence = DivergenceCheck(context, hashes, feed, interval_ms: options.interval_ms)
     (self.options, worker) = (options, context.sink.comparison)
   }
 
-  private var id: UInt64 { store.identity.memberID }
+  private var id: UInt64 { hashes.id }
 
   package func start() throws(ThreadError) {
-    guard options.atStart || options.atCompactions || options.interval_ms > 0 else { return }
+    // No comparison would ever clear an earlier result.
+    if options.interval_ms == 0 { divergence.set(isDiverged: false) }
+    guard options.atStart || options.atCompactions || (options.interval_ms > 0 && status.replica == nil) else { return }
     try worker.start { self.run() }
   }
 
@@ -74,14 +74,17 @@ package final class ComparisonThread: Service, @unchecked Sendable {
       startupMismatches = found
       first.signal()
     }
-    if options.interval_ms > 0 { logger.info("enabled corruption checking") }
+    let alarms_ms = options.raisesAlarm ? options.interval_ms : 0
+    if alarms_ms > 0 { logger.info("enabled corruption checking") }
     if options.atCompactions { logger.info("enabled compaction hash checking") }
-    var (due_ns, compactionsDue_ns) = (next(options.interval_ms), next(options.compactions_ms))
-    while worker.next(until_ns: min(due_ns, compactionsDue_ns)) != nil {
+    var (due_ns, compactionsDue_ns) = (next(alarms_ms), next(options.compactions_ms))
+    var divergenceDue_ns: UInt64 = options.interval_ms > 0 && status.replica == nil ? 0 : .max
+    while worker.next(until_ns: min(divergenceDue_ns, due_ns, compactionsDue_ns)) != nil {
       let now = monotonicNanoseconds()
+      if now >= divergenceDue_ns { divergenceDue_ns = divergence.run() + monotonicNanoseconds() }
       if now >= due_ns {
         if isLeading { compare() }
-        due_ns = next(options.interval_ms)
+        due_ns = next(alarms_ms)
       }
       if now >= compactionsDue_ns {
         if options.atCompactions, isLeading { compareCompaction() }
@@ -99,7 +102,7 @@ package final class ComparisonThread: Service, @unchecked Sendable {
   /// Returns the members whose data differs. A store that was never written has nothing to compare.
   private func compareAtStart() -> [UInt64] {
     logger.info("starting initial corruption check", metadata: ["local-member-id": "\(hex(id))"])
-    guard let own = hash(0), own.header.revision > 1, let comparison = ask(at: own) else { return [] }
+    guard let own = hashes.hash(0), own.header.revision > 1, let comparison = ask(at: own) else { return [] }
     let different = comparison.different
     for member in different {
       logger.error(
@@ -117,29 +120,17 @@ package final class ComparisonThread: Service, @unchecked Sendable {
   }
 
   private func compare() {
-    guard let own = hash(0), let comparison = ask(at: own) else { return }
+    guard let own = hashes.hash(0), let comparison = ask(at: own) else { return }
     raiseCorruptAlarm(comparison.accused, "found hash mismatch", own)
-    // Everything that the peers had applied was committed, so it is visible here after a ReadIndex round.
-    guard waitForConfirmation(), isLeading, let latest = state() else { return }
+    guard let latest = hashes.confirmedState(), isLeading else { return }
     raiseCorruptAlarm(comparison.ahead(of: latest), "a member is ahead of its leader", latest)
     logger.info(
       "finished peer corruption check", metadata: ["number-of-peers-checked": .number(comparison.checkedCount)])
   }
 
-  /// False if no quorum confirms this member's leadership in time.
-  private func waitForConfirmation() -> Bool {
-    let ticket = status.reads.join(0)
-    if status.reads.want(ticket) { consensus.wake() }
-    let deadline_ns = monotonicNanoseconds() + Self.patience_ns
-    while status.reads.grantedTicket < ticket {
-      guard monotonicNanoseconds() < deadline_ns, worker.pause(ns: 5_000_000) else { return false }
-    }
-    return true
-  }
-
   private func compareCompaction() {
-    guard let state = state(), state.compactRevision > comparedCompaction, let own = hash(state.compactRevision),
-      let comparison = ask(at: own)
+    guard let state = hashes.state(), state.compactRevision > comparedCompaction,
+      let own = hashes.hash(state.compactRevision), let comparison = ask(at: own)
     else { return }
     raiseCorruptAlarm(comparison.accused, "detected compaction hash mismatch", own)
     // Some members could not be compared yet. Retry later.
@@ -169,84 +160,15 @@ package final class ComparisonThread: Service, @unchecked Sendable {
     }
   }
 
-  // MARK: Hashes
-
-  /// This member's hash at a revision. 0 means the current one.
-  private func hash(_ revision: Int64) -> HashResponse? {
-    read { (view) throws(MVCCError) in
-      let worker = worker
-      let found = try store.hashKV(view, revision: revision) { !worker.isStopping }
-      return found.map { ComparisonThread.response($0) }
-    }
-  }
-
-  /// This member's current and compacted revision, without a hash.
-  private func state() -> HashResponse? {
-    read { (view) throws(MVCCError) in ComparisonThread.response(try store.progress(view)) }
-  }
-
-  private static func response(_ found: StoreHash) -> HashResponse {
-    var response = HashResponse()
-    response.header.revision = Int64(clamping: found.currentRevision)
-    response.hash = found.hash
-    response.compactRevision = found.wasCompacted ? Int64(clamping: found.compactedRevision) : -1
-    response.hashRevision = Int64(clamping: found.revision)
-    return response
-  }
-
-  private func read(_ body: (SnapshotView) throws(MVCCError) -> HashResponse?) -> HashResponse? {
-    guard let reader = try? store.database.makeReader() else { return nil }
-    defer { reader.free() }
-    let view = reader.pin()
-    defer { reader.unpin() }
-    do throws(MVCCError) { return try body(view) } catch {
-      logger.warning("failed to check hash KV", metadata: ["why": "\(error)"])
-      return nil
-    }
-  }
-
   /// Collects the other members' hashes at the revision of `own`. Nil if there are no other members or the server
   /// stops.
   private func ask(at own: HashResponse) -> HashComparison? {
-    let others = status.members.table.records.map(\.member.id).filter { $0 != id }
-    guard !others.isEmpty else { return nil }
-    var waiting: [UInt32: UInt64] = [:]
-    let body = HashKVRequest(own.hashRevision).encoded()
-    for member in others {
-      lastNumber &+= 1
-      let reply = ReplyAddress(.comparison, method: RPC.hashKV.methodNumber, number: lastNumber)
-      guard (try? consensus.submit(.hashKV, body, reply: reply, by: .server, target: member)) != nil else { continue }
-      waiting[lastNumber] = member
+    let members = hashes.others
+    guard !members.isEmpty else { return nil }
+    let others = hashes.collect(hashes.request(at: own.hashRevision, of: members)) { member, why in
+      logger.warning(
+        "cannot fetch hash from remote peer", metadata: ["remote-peer-id": "\(hex(member))", "why": "\(why)"])
     }
-    var comparison = HashComparison(own: (id, own), others: [], memberCount: others.count + 1)
-    let begun_ns = monotonicNanoseconds()
-    while !waiting.isEmpty, monotonicNanoseconds() < begun_ns + Self.patience_ns, mayStillRespond(waiting, begun_ns) {
-      guard let responses = worker.next(until_ns: monotonicNanoseconds() + 100_000_000) else { return nil }
-      for reply in responses {
-        guard let member = waiting.removeValue(forKey: reply.number) else { continue }
-        if let hash = response(reply, member) { comparison.others.append((member, hash)) }
-      }
-    }
-    for member in waiting.values.sorted() { complain(member, "no response") }
-    return comparison
-  }
-
-  private func mayStillRespond(_ waiting: [UInt32: UInt64], _ begun_ns: UInt64) -> Bool {
-    guard monotonicNanoseconds() >= begun_ns + Self.connecting_ns else { return true }
-    return status.peers.all.contains { $0.isActive.load(ordering: .relaxed) && waiting.values.contains($0.id) }
-  }
-
-  /// A member that lags, or has compacted the revision, responds with an error.
-  private func response(_ reply: Replies.Response, _ member: UInt64) -> HashResponse? {
-    guard reply.status == 0 else {
-      complain(member, String(decoding: reply.body, as: UTF8.self))
-      return nil
-    }
-    return reply.body.withUnsafeBytes { try? HashResponse($0) }
-  }
-
-  private func complain(_ member: UInt64, _ why: String) {
-    logger.warning(
-      "cannot fetch hash from remote peer", metadata: ["remote-peer-id": "\(hex(member))", "why": "\(why)"])
+    return worker.isStopping ? nil : HashComparison(own: (id, own), others: others, memberCount: members.count + 1)
   }
 }

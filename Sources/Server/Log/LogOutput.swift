@@ -16,13 +16,14 @@ package enum LogOutput: Equatable, Sendable {
     }
   }
 
-  /// Files are opened for appending. The descriptor stays open until the process exits.
+  /// Files are opened for appending. The descriptor stays open until the process exits. The log contains keys, so other
+  /// users may not read a new file.
   package func open() throws(ServerError) -> Int32 {
     switch self {
     case .standardError: return STDERR_FILENO
     case .standardOutput: return STDOUT_FILENO
     case .file(let path):
-      let descriptor = Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
+      let descriptor = Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o640)
       guard descriptor >= 0 else { throw .system(operation: "open", path: path, code: errno) }
       return descriptor
     }

@@ -224,6 +224,15 @@ extension Metric {
     Metric(
       "needletail_disk_wait_duration_seconds", .histogram, "Duration of each wait of a read for the disk.",
       value: { .latencies($0.threads.reduce(into: LatencySum()) { $0.add($1.diskWaits) }) }),
+    Metric("needletail_hash_comparisons_total", .counter, "Background comparisons of hashes that had a result.") {
+      $0.node.hashComparisons.now
+    },
+    Metric("needletail_hash_mismatches", .gauge, "Members whose hash differed from this member's when last compared.") {
+      .count(UInt64($0.node.hashMismatches.load(ordering: .relaxed)))
+    },
+    Metric("needletail_server_is_diverged", .gauge, "Whether this member's data differs from that of a quorum.") {
+      $0.node.isDiverged.load(ordering: .relaxed) ? 1 : 0
+    },
     Metric("needletail_scrub_pages_total", .counter, "Pages verified by the scrub.") { $0.node.scrub.pages.now },
     Metric("needletail_scrub_bytes_total", .counter, "Bytes read by the scrub.") { $0.node.scrub.bytes.now },
     Metric("needletail_scrub_passes_total", .counter, "Completed scrub passes.") {

@@ -1,4 +1,5 @@
-// Authorization of watches: when a watch is created, and again for all watches when users or roles change.
+// Authorization of watches: when a watch is created, and again for all watches when users or roles change, or when
+// the member finds that its data differs.
 import NeedletailMember
 import NeedletailMessages
 
@@ -12,6 +13,7 @@ struct WatchAuthorizer {
 
   /// The reason to deny the watch, or nil if it is allowed. etcd's clients compare this text.
   mutating func rejection(of interest: WatchInterest, to asker: WatchCaller, isNew: Bool = true) -> String? {
+    guard !status.isDiverged.load(ordering: .acquiring) else { return Self.text(of: .corrupt) }
     guard status.users.isEnabled.load(ordering: .acquiring) else { return nil }
     let version = status.users.version.load(ordering: .acquiring)
     if version != permissionsVersion {
@@ -27,8 +29,12 @@ struct WatchAuthorizer {
       try interest.keys.authorize(RequestAuthorizer(standing, .later))
       return nil
     } catch {
-      return "rpc error: code = \(error.code.name) desc = \(error.message)"
+      return Self.text(of: error)
     }
+  }
+
+  private static func text(of error: StatusError) -> String {
+    "rpc error: code = \(error.code.name) desc = \(error.message)"
   }
 }
 

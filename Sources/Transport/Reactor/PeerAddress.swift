@@ -30,6 +30,12 @@ package struct PeerAddress: CustomStringConvertible, Sendable {
   /// The key for per-address limits: the IPv4 address or the IPv6 network. 0 for unix sockets and ::1.
   package var source: UInt64 { family == AF_INET ? 1 << 32 | host.0 : host.0 }
 
+  package var isLoopback: Bool {
+    guard family == AF_INET6 else { return family == AF_INET && host.0.bigEndian >> 56 == 127 }
+    // ::1, or ::ffff:127.0.0.0/104 from a listener for both families.
+    return host.0 == 0 && (host.1.bigEndian == 1 || host.1.bigEndian >> 24 == 0xffff_7f)
+  }
+
   package var description: String {
     guard family == AF_INET || family == AF_INET6 else { return family == AF_UNSPEC ? "gone" : "unix" }
     var (host, text) = (host, [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN)))

@@ -309,6 +309,8 @@ package struct ReactorConnection {
     }
   }
 
+  package var isSecure: Bool { (outer?.pointee.secure ?? secure) != nil }
+
   /// The common name of the client's certificate, if any.
   package var certificateName: [UInt8]? { (outer?.pointee.secure ?? secure)?.takeUnretainedValue().stream?.peerName }
 

@@ -44,7 +44,7 @@ package struct CoreCoverage: Sendable, Equatable {
   mutating func add(from: MemberState, to: MemberState) { transitions |= Self.bit(from, to) }
 
   mutating func add(_ event: MemberEvent) {
-    let kind: Event =
+    let kind: Event? =
       switch event {
       case .start: .start
       case .resign: .resign
@@ -60,6 +60,8 @@ package struct CoreCoverage: Sendable, Equatable {
       case .applyStalled, .spaceWanted: .applyStalled
       case .checkpointed: .checkpointed
       case .quotaExcess: .quotaExcess
+      // Random runs fail if the members' data ever differs, so only scripts have this event.
+      case .diverged: nil
       case .chunkWritten: .chunkWritten
       case .verified: .verified
       case .installed: .installed
@@ -73,7 +75,7 @@ package struct CoreCoverage: Sendable, Equatable {
       case .peer(.closed): .closed
       case .peer(.sendFailed): .sendFailed
       }
-    events |= 1 << kind.rawValue
+    if let kind { events |= 1 << kind.rawValue }
   }
 
   /// Returns a number for its kind.

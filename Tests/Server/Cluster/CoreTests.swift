@@ -12,11 +12,11 @@ import Testing
       RequestClass.allCases.filter { state.admission(of: $0, learnerReads: false) == .serve }
     }
     let withReads = RequestClass.allCases.filter { MemberState.learner.admission(of: $0, learnerReads: true) == .serve }
-    #expect(withReads == [.status, .local, .read])
+    #expect(withReads == [.status, .snapshot, .local, .read])
     let expected: [MemberState: [RequestClass]] = [
       .joining: [.unauthenticated, .status], .rescuing: [.unauthenticated, .status],
-      .recovering: [.unauthenticated, .status], .learner: [.status, .local], .voter: RequestClass.allCases,
-      .denied: [.unauthenticated],
+      .recovering: [.unauthenticated, .status], .learner: [.status, .snapshot, .local], .voter: RequestClass.allCases,
+      .denied: [.unauthenticated], .diverged: [.unauthenticated, .status, .snapshot, .other],
     ]
     #expect(served == MemberState.allCases.map { expected[$0] ?? [] })
   }

@@ -31,6 +31,25 @@ import Testing
     #expect(comparison(7, [hash(8)], of: 2).accused == [0])
   }
 
+  @Test func aMemberDivergesOnlyFromAnAgreeingMajorityOfAllVoters() {
+    #expect(comparison(8, [hash(7), hash(7)]).verdict(voters: [1, 2, 3]) == .different)
+    #expect(comparison(7, [hash(7), hash(8)]).verdict(voters: [1, 2, 3]) == .same)
+    #expect(comparison(7, [hash(7)]).verdict(voters: [1, 2, 3]) == .same, "one of three is away")
+    #expect(comparison(7, [hash(8), hash(9)]).verdict(voters: [1, 2, 3]) == nil)
+    #expect(comparison(7, [hash(8)]).verdict(voters: [1, 2]) == nil)
+    #expect(comparison(8, [hash(7), hash(7)]).verdict(voters: [1, 2, 3, 4, 5]) == nil, "two of five are away")
+    #expect(comparison(8, [hash(7), hash(7)]).verdict(voters: [1, 2]) == nil, "a learner has no say")
+    #expect(comparison(8, [hash(7)]).verdict(voters: [2]) == .different, "a learner can differ")
+    #expect(comparison(8, [hash(7, compacted: 6), hash(7, compacted: 6)]).verdict(voters: [1, 2, 3]) == nil)
+  }
+
+  @Test func aMemberWithARevisionThatAQuorumLacksDiverges() {
+    #expect(comparison(7, [hash(7, at: 9), hash(7, at: 9)]).verdict(voters: [1, 2, 3]) == .different)
+    #expect(comparison(7, [hash(8, at: 9), hash(7)]).verdict(voters: [1, 2, 3]) == .same)
+    #expect(comparison(7, [hash(8, at: 9), hash(9, at: 8)]).verdict(voters: [1, 2, 3]) == nil)
+    #expect(comparison(7, [hash(8, at: 9), hash(7)]).short == [2])
+  }
+
   @Test func memberHashesAreComparedOnlyAtTheSameRevisionAndCompactedRevision() {
     let found = comparison(7, [hash(8, compacted: 6), hash(9, at: 11), hash(7)])
     #expect(found.accused.isEmpty && found.different.isEmpty && found.checkedCount == 1)

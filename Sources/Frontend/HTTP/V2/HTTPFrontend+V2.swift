@@ -37,6 +37,7 @@ extension HTTPFrontend {
   /// The v2 API has no users, so it is served only while authentication is known to be disabled.
   private func v2Rejection(_ calls: inout Calls) -> (code: Int, text: String)? {
     if calls.state.isCatchingUp { return (503, "{\"message\":\(quoted([StatusError.catchingUp.message]))}") }
+    if calls.state == .diverged { return (503, "{\"message\":\(quoted([StatusError.corrupt.message]))}") }
     // Pin first, which reloads `isAuthEnabled`. The request must not read data that is newer than that setting.
     _ = calls.view()
     return calls.isAuthEnabled ? (401, "{\"message\":\"Insufficient credentials\"}") : nil

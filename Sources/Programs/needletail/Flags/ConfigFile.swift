@@ -11,6 +11,8 @@ struct ConfigFile: Equatable {
   private(set) var settings: [Setting] = []
   /// Keys whose values no flag can take, such as mappings.
   private(set) var structuredKeys: [String] = []
+  /// The keys of the two security sections whose values are neither false nor empty.
+  private(set) var securityKeys: [SecurityKey] = []
   /// Where a second YAML document starts. It has no effect.
   private(set) var secondDocumentLine: Int?
 
@@ -18,6 +20,16 @@ struct ConfigFile: Equatable {
     let name: String
     let value: String
   }
+
+  struct SecurityKey: Equatable {
+    /// As the file spells it, with its section.
+    let path: String
+    /// The name under which it is among the settings.
+    let flag: String
+    let isAboutPeers: Bool
+  }
+
+  static func withDashes(_ name: String) -> String { String(name.map { $0 == "_" ? "-" : $0 }) }
 
   static let bytesMax = 1 << 20
 
@@ -52,6 +64,7 @@ struct ConfigFile: Equatable {
       throw FlagError(description: "the file contains no mapping of flag names to values")
     }
     for pair in pairs {
+      noteSecurityKeys(in: pair.name, pair.node)
       // etcd matches keys without regard to case.
       switch (pair.name.lowercased(), pair.node) {
       case ("client-transport-security", .mapping(let security)):
@@ -67,6 +80,29 @@ struct ConfigFile: Equatable {
         }
       default: add(pair.name.lowercased(), pair.node)
       }
+    }
+  }
+
+  /// A section that is misspelled or is no mapping counts as one key, because all of it is ignored.
+  private mutating func noteSecurityKeys(in section: String, _ node: YAMLNode) {
+    let name = section.lowercased()
+    guard let side = ["client", "peer"].first(where: { Self.withDashes(name) == $0 + "-transport-security" }) else {
+      return
+    }
+    var keys = [(path: section, flag: name, node: node)]
+    if case .mapping(let pairs) = node, name == Self.withDashes(name) {
+      keys = pairs.map { ("\(section).\($0.name)", Self.flag($0.name.lowercased(), of: side), $0.node) }
+    }
+    securityKeys += keys.filter { !Self.isOff($0.node) }.map {
+      SecurityKey(path: $0.path, flag: $0.flag, isAboutPeers: side == "peer")
+    }
+  }
+
+  private static func isOff(_ node: YAMLNode) -> Bool {
+    switch node {
+    case .scalar(let text): ["", "false", "0"].contains(switchText(text ?? "").lowercased())
+    case .sequence(let parts): parts.allSatisfy(isOff)
+    case .mapping(let pairs): pairs.allSatisfy { isOff($0.node) }
     }
   }
 

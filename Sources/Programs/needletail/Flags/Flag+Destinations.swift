@@ -43,11 +43,12 @@ extension Flag {
     }
   }
 
-  /// A nil destination allows everything.
+  /// A nil destination allows everything. An empty value leaves the default.
   init(_ name: String, allowList destination: Destination<[String]?>, ignoresCase: Bool = false, _ help: String) {
-    self.init(name, .text, "*", help) { text, options in
+    let standard = ServerOptions.standard[keyPath: destination]?.joined(separator: ",") ?? "*"
+    self.init(name, .text, standard, help) { text, options in
       let items = FlagValues.parts(ignoresCase ? text.lowercased() : text)
-      options[keyPath: destination] = items.isEmpty || items.contains("*") ? nil : items
+      if !items.isEmpty { options[keyPath: destination] = items.contains("*") ? nil : items }
     }
   }
 

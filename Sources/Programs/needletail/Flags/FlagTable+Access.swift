@@ -24,11 +24,12 @@ extension FlagTable {
       .peerCertAllowedCN, .peerCertAllowedHostname, .peerAutoTLS, .peerCRLFile, .peerSkipClientSANVerification,
       .selfSignedCertValidity, .cipherSuites, .tlsMinVersion, .tlsMaxVersion,
       Flag(
-        "cors", allowList: \.http.origins,
-        "Comma-separated origins allowed to use the JSON gateway (CORS). * or an empty value allows all."),
+        "cors", allowList: \.http.browsers.origins,
+        "Comma-separated origins whose web pages may use the server, such as https://app.example. * allows all."),
       Flag(
-        "host-whitelist", allowList: \.http.hosts, ignoresCase: true,
-        "Comma-separated host names accepted in HTTP requests. * or an empty value allows all."),
+        "host-whitelist", allowList: \.http.browsers.hosts, ignoresCase: true,
+        "Comma-separated host names accepted in HTTP requests. With *, programs may use any name, "
+          + "and web pages only the server's own."),
     ])
 
   static let auth = Group(
@@ -45,6 +46,14 @@ extension FlagTable {
         "auth-min-password-length", integer: \.node.users.passwordBytesMin, in: 0...72,
         "Minimum length of a new password in bytes, up to 72."),
     ])
+
+  /// The flags that restrict who may connect. The server does not start if it would ignore one.
+  static let clientRestrictions: [Flag] = [
+    .clientCertAuth, .clientCRLFile, .clientCertAllowedHostname, .clientCertAllowedCN,
+  ]
+  static let peerRestrictions: [Flag] = [
+    .peerClientCertAuth, .peerCRLFile, .peerCertAllowedCN, .peerCertAllowedHostname,
+  ]
 
   static func isSafetyCritical(_ flag: Flag) -> Bool {
     flag.traits.contains(.safetyCritical) || security.flags.contains(flag) || auth.flags.contains(flag)

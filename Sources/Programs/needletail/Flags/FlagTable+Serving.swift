@@ -157,11 +157,7 @@ extension FlagTable {
         aliases: ["experimental-enable-lease-checkpoint-persist"], .idle("lease checkpoints are always persisted"),
         "Persist lease checkpoints across restarts."),
       .initialCorruptCheck,
-      Flag(
-        "corrupt-check-time", milliseconds: \.node.comparison.interval_ms, zero: 0,
-        aliases: ["experimental-corrupt-check-time"],
-        "Interval at which the leader compares the members' hashes. "
-          + "A CORRUPT alarm is raised for a member whose hash differs. 0 disables the check.", traits: .safetyCritical),
+      .corruptCheckTime,
       .compactHashCheckEnabled,
       Flag(
         "compact-hash-check-time", milliseconds: \.node.comparison.compactions_ms,
@@ -343,6 +339,12 @@ extension Flag {
   static let initialCorruptCheck = Flag(
     "initial-corrupt-check", boolean: \.node.comparison.atStart, aliases: ["experimental-initial-corrupt-check"],
     "Compare this member's data with its peers' before serving clients, and exit if it differs.",
+    traits: .safetyCritical)
+  static let corruptCheckTime = Flag(
+    "corrupt-check-time", milliseconds: \.node.comparison.interval_ms, zero: 0,
+    aliases: ["experimental-corrupt-check-time"],
+    "Interval at which the members compare their hashes, as they also do after each start. A member that differs from "
+      + "a quorum stops serving keys. If you set this flag, a difference also raises the CORRUPT alarm. 0 disables both.",
     traits: .safetyCritical)
   static let compactHashCheckEnabled = Flag(
     "compact-hash-check-enabled", boolean: \.node.comparison.atCompactions,

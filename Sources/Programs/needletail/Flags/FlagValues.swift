@@ -2,6 +2,7 @@
 // line overrides the environment, and a configuration file replaces both.
 import Logging
 import NeedletailMessages
+import NeedletailSnapshot
 
 struct FlagValues {
   private var values: [String: String] = [:]
@@ -11,6 +12,8 @@ struct FlagValues {
   private(set) var wantsVersion = false
   /// The path of the configuration file, if the values came from one.
   private(set) var configFile: String?
+  /// Set if a restriction of peers is ignored, which matters only if a peer port is opened.
+  private(set) var peerObjection: String?
   private let table: FlagTable
 
   struct Warning: Equatable, Sendable {
@@ -43,10 +46,7 @@ struct FlagValues {
     if let path = line.values[Flag.configFile.name] ?? environment[Flag.variable(Flag.configFile.name)], !path.isEmpty {
       try take(try load(path), path)
       line.values[Flag.configFile.name] = nil
-      for name in line.values.keys.sorted() {
-        warn("flag is ignored: set it in the configuration file", "--\(name)", "--config-file is given")
-      }
-      warnAboutSafetyCritical(environment)
+      try ignore(line.values, environment, beside: path)
     } else {
       values = line.values
       try take(environment, shadowedBy: line.values)
@@ -66,12 +66,41 @@ struct FlagValues {
     values[Flag.metrics.name] = nil
   }
 
-  /// A configuration file replaces all environment variables, as in etcd.
-  private mutating func warnAboutSafetyCritical(_ environment: [String: String]) {
-    for variable in environment.keys.sorted() where environment[variable] != "" {
-      guard let flag = table.flag(variable: variable), FlagTable.isSafetyCritical(flag) else { continue }
+  /// A configuration file replaces the command line and all environment variables, as in etcd.
+  private mutating func ignore(
+    _ line: [String: String], _ environment: [String: String], beside path: String
+  ) throws(FlagError) {
+    let remedy = "--config-file replaces all other settings, so set it in \(path)"
+    for (name, value) in line.sorted(by: <) {
+      if let flag = table.flag(name) { try checkIgnored(flag, value, "\(flag)", remedy) }
+      warn("flag is ignored: set it in the configuration file", "--\(name)", "--config-file is given")
+    }
+    for (variable, value) in environment.sorted(by: <) where !value.isEmpty {
+      guard let flag = table.flag(variable: variable) else { continue }
+      // A service's unit supplies a default directory, which the file may replace.
+      if flag != .dataDir || (self[flag] ?? "").isEmpty { try checkIgnored(flag, value, variable, remedy) }
+      guard FlagTable.isSafetyCritical(flag) else { continue }
       warn("environment variable is ignored: set it in the configuration file", variable, "--config-file is given")
     }
+  }
+
+  /// Objects to an ignored restriction of access or data directory, unless the file has the same value.
+  private mutating func checkIgnored(_ flag: Flag, _ value: String, _ source: String, _ remedy: String)
+    throws(FlagError)
+  {
+    let isAboutPeers = FlagTable.peerRestrictions.contains(flag)
+    guard isAboutPeers || FlagTable.clientRestrictions.contains(flag) || flag == .dataDir, !value.isEmpty,
+      !flag.isDefaultValue(value)
+    else { return }
+    let isRepeated =
+      flag.isSwitch ? isOn(flag) : Set(Self.parts(value)) == Set(list(flag)) || isSameFile(value, text(flag))
+    if !isRepeated { try object(isAboutPeers: isAboutPeers, source, remedy) }
+  }
+
+  private mutating func object(isAboutPeers: Bool, _ source: String, _ remedy: String) throws(FlagError) {
+    let objection = "\(source) would be ignored: \(remedy)"
+    guard isAboutPeers else { throw FlagError(description: objection) }
+    peerObjection = peerObjection ?? objection
   }
 
   private mutating func warn(_ message: String, _ name: String, _ why: String) {
@@ -138,6 +167,19 @@ struct FlagValues {
           description: "error verifying flags, \(path): invalid value \"\(value)\" for \(name): parse error")
       }
       values[flag.name] = text
+    }
+    try checkUnknownKeys(file, path)
+  }
+
+  /// Any unknown key of a security section may be a restriction. Elsewhere, only one that has underscores for dashes is.
+  private mutating func checkUnknownKeys(_ file: ConfigFile, _ path: String) throws(FlagError) {
+    for key in file.securityKeys where table.flag(key.flag) == nil {
+      try object(isAboutPeers: key.isAboutPeers, "\(path): the unknown key \(key.path)", "correct or remove it")
+    }
+    for setting in file.settings where table.flag(setting.name) == nil {
+      guard let flag = table.flag(ConfigFile.withDashes(setting.name)) else { continue }
+      let source = "\(path): the unknown key \(setting.name)"
+      try checkIgnored(flag, ConfigFile.switchText(setting.value), source, "spell it \(flag.name)")
     }
   }
 
