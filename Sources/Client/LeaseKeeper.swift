@@ -8,21 +8,23 @@ package final class LeaseKeeper {
     package let id: Int64
     /// The TTL in the last response, in seconds. It is 0 before the first response.
     package fileprivate(set) var ttl: Int64 = 0
-    /// When the next renewal is due, and when the lease has certainly expired if no response arrives.
+    /// When the next renewal is due, and when the lease may expire if no response arrives.
     fileprivate var due: Instant
-    fileprivate var end: Instant
+    package fileprivate(set) var end: Instant
+    /// When the unanswered renewals were sent. The server's TTL may have begun at that time, however late its response.
+    fileprivate var sent: [Instant] = []
     fileprivate var isOver = false
     fileprivate let onResponse: (LeaseResponse) -> Void
     fileprivate let ended: (ClientError?) -> Void
 
     fileprivate init(
-      _ id: Int64, ttl: Int64, onResponse: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
+      _ id: Int64, end: Instant, onResponse: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
     ) {
       self.id = id
       self.onResponse = onResponse
       self.ended = ended
       due = .now
-      end = ttl > 0 ? .now + .seconds(min(ttl, 1 << 30)) : .never
+      self.end = end
     }
   }
 
@@ -32,14 +34,16 @@ package final class LeaseKeeper {
 
   package init(_ dispatcher: Dispatcher) { self.dispatcher = dispatcher }
 
-  /// Renews a lease three times per TTL. `ttl` is its current TTL, or 0 if unknown.
+  /// Renews a lease three times per TTL. `ttl` is its TTL as of `since`, or 0 if unknown.
   ///
-  /// `ended` is called at most once. It gets nil if the server reports that the lease is gone, or if no response
-  /// arrived for a whole TTL. Otherwise it gets the error that prevents renewal.
+  /// `ended` is called at most once. It gets nil if the server reports that the lease is gone, or one TTL after
+  /// the last confirmed renewal was sent. Otherwise it gets the error that prevents renewal.
   package func keep(
-    _ id: Int64, ttl: Int64 = 0, onResponse: @escaping (LeaseResponse) -> Void, ended: @escaping (ClientError?) -> Void
+    _ id: Int64, ttl: Int64 = 0, since: Instant = .now, onResponse: @escaping (LeaseResponse) -> Void,
+    ended: @escaping (ClientError?) -> Void
   ) -> RenewedLease {
-    let lease = RenewedLease(id, ttl: ttl, onResponse: onResponse, ended: ended)
+    let end = ttl > 0 ? since + .seconds(min(ttl, 1 << 30)) : .never
+    let lease = RenewedLease(id, end: end, onResponse: onResponse, ended: ended)
     kept.append(lease)
     if call == nil { open() }
     return lease
@@ -63,6 +67,7 @@ package final class LeaseKeeper {
       if lease.due <= now, let call, dispatcher.send(LeaseRequest(lease.id).encoded(), on: call) {
         // The response resets this, using the TTL that it carries.
         lease.due = now + interval(lease)
+        lease.sent.append(now)
       }
       next = min(next, lease.end, call?.isOpen == true ? lease.due : .never)
     }
@@ -83,21 +88,25 @@ package final class LeaseKeeper {
 
   private func begin() -> [[UInt8]] {
     let now = Instant.now
-    for lease in kept { lease.due = now + interval(lease) }
+    for lease in kept { (lease.due, lease.sent) = (now + interval(lease), [now]) }
     return kept.map { LeaseRequest($0.id).encoded() }
   }
 
   private func take(_ body: UnsafeRawBufferPointer) {
     guard let response = try? LeaseResponse(body) else { return }
-    let now = Instant.now
     for lease in kept where lease.id == response.id {
       guard response.ttl > 0 else {
         end(lease, nil)
         continue
       }
       lease.ttl = response.ttl
-      lease.due = now + interval(lease)
-      lease.end = now + .seconds(min(response.ttl, 1 << 30))
+      // Responses come in order. Without a renewal of its own, this one is for another holder of the same lease.
+      if !lease.sent.isEmpty {
+        let sent = lease.sent.removeFirst()
+        (lease.due, lease.end) = (
+          (lease.sent.last ?? sent) + interval(lease), sent + .seconds(min(response.ttl, 1 << 30))
+        )
+      }
       lease.onResponse(response)
     }
   }

@@ -27,19 +27,26 @@ public struct Lock: Sendable {
   /// calls run in the order in which they were made. The lock is not reentrant: `body` must not wait for it again.
   /// The lock is released when `body` returns or throws, even if the task is cancelled.
   ///
+  /// If the session ends or the lock's key is deleted, `body` is cancelled. The call then waits for it, and throws
+  /// `ClientError.server` with the code `failedPrecondition`. It returns a value only if the lock was still held after
+  /// `body` had returned. A loss is noticed after a delay, so `body` must still guard its writes with `key` and
+  /// `revision`. With `cancelOnLoss: false`, a loss has no effect on the call.
+  ///
   /// Rethrows errors from `body`. Throws `ClientError.cancelled` if the task is cancelled while it waits. Throws
   /// another `ClientError` if the lock cannot be acquired, or if it cannot be released after `body` has returned. The
   /// session's next `withLock`, or its end, then releases the lock.
   nonisolated(nonsending) public static func withLock<Value>(
-    _ name: String, _ session: Session, _ body: nonisolated(nonsending) (Lock) async throws -> Value
+    _ name: String, _ session: Session, cancelOnLoss: Bool = true,
+    _ body: nonisolated(nonsending) (Lock) async throws -> Value
   ) async throws -> Value {
     let name = Array(name.utf8)
     try await session.claims.turns.lock(name)
     defer { session.claims.turns.unlock(name) }
     let candidacy = try await Candidacy.win(session, name: name, value: [], mode: .exclusive)
+    let lock = Lock(candidacy: candidacy)
     let value: Value
     do {
-      value = try await body(Lock(candidacy: candidacy))
+      value = cancelOnLoss ? try await candidacy.whileHeld { try await body(lock) } : try await body(lock)
     } catch {
       try? await candidacy.withdraw()
       throw error
@@ -48,20 +55,8 @@ public struct Lock: Sendable {
     return value
   }
 
-  /// Like `withLock(_:_:_:)`. If `cancelOnLoss` is true, `body` is cancelled when the session ends or the lock's key is
-  /// deleted.
-  ///
-  /// The call then waits for `body` and throws `ClientError.server` with the code `failedPrecondition`. It returns a
-  /// value only if the lock was still held after `body` had returned. A loss is noticed after a delay, so `body` must
-  /// still guard its writes with `key` and `revision`.
-  nonisolated(nonsending) public static func withLock<Value: Sendable>(
-    _ name: String, _ session: Session, cancelOnLoss: Bool, _ body: @escaping @Sendable (Lock) async throws -> Value
-  ) async throws -> Value {
-    try await withLock(name, session) { lock in
-      guard cancelOnLoss else { return try await body(lock) }
-      return try await lock.candidacy.whileHeld { try await body(lock) }
-    }
-  }
+  /// Returns when the lock's key is deleted, the session ends or the task is cancelled.
+  package func waitForLoss() async { await candidacy.waitForLoss() }
 
   /// Releases the lock. Throws if no server can be reached; the lock is then released when its session ends.
   public func release() async throws(ClientError) { try await candidacy.leave() }

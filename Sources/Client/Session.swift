@@ -15,18 +15,27 @@ public final class Session: Sendable {
   private let kept: SessionLease
 
   /// Grants a lease with a TTL of `ttl` seconds and keeps it alive. Throws `ClientError`.
-  public init(_ client: Client, ttl: Int64 = 60) async throws(ClientError) {
+  public convenience init(_ client: Client, ttl: Int64 = 60) async throws(ClientError) {
+    try await self.init(client, ttl: ttl) { _ in }
+  }
+
+  /// `expires` gets the time at which the session ends unless it is renewed, now and after each renewal.
+  package init(_ client: Client, ttl: Int64, expires: @escaping @Sendable (Instant) -> Void) async throws(ClientError) {
     self.client = client
+    let requested = Instant.now
     let granted = try await client.grantLease(ttl: ttl)
     lease = granted.id
     kept = SessionLease()
     let kept = kept
     let isTaken = client.driver.run { loop in
       kept.keeper = loop.leases
-      kept.lease = loop.leases.keep(granted.id, ttl: granted.ttl) { _ in
+      kept.lease = loop.leases.keep(granted.id, ttl: granted.ttl, since: requested) { _ in
+        if let lease = kept.lease { expires(lease.end) }
       } ended: { _ in
         kept.over.open()
+        kept.lease = nil
       }
+      if let lease = kept.lease { expires(lease.end) }
     }
     if !isTaken { kept.over.open() }
   }
@@ -43,7 +52,7 @@ public final class Session: Sendable {
   public func close() async throws(ClientError) {
     let kept = kept
     _ = client.driver.run { _ in
-      if let lease = kept.lease { kept.keeper?.drop(lease) }
+      kept.drop()
       kept.over.open()
     }
     try await client.revokeLease(lease)
@@ -52,7 +61,7 @@ public final class Session: Sendable {
   deinit {
     let kept = kept
     // Stop the renewals, so that the lease expires.
-    _ = client.driver.run { _ in if let lease = kept.lease { kept.keeper?.drop(lease) } }
+    _ = client.driver.run { _ in kept.drop() }
   }
 }
 
@@ -61,4 +70,6 @@ private final class SessionLease: @unchecked Sendable {
   var lease: LeaseKeeper.RenewedLease?
   weak var keeper: LeaseKeeper?
   let over = AsyncLatch()
+
+  func drop() { if let lease = lease.take() { keeper?.drop(lease) } }
 }

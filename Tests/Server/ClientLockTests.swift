@@ -95,7 +95,7 @@ import Testing
   {
     try await withSessions { client, session, _ in
       let error = await #expect(throws: ClientError.self) {
-        try await Lock.withLock("n", session, cancelOnLoss: true) { lock in
+        try await Lock.withLock("n", session) { lock in
           switch cause {
           case "revoke": try await client.revokeLease(session.lease)
           case "delete": try await client.delete(lock.key)
@@ -119,6 +119,31 @@ import Testing
         try await Lock.withLock("n", session, cancelOnLoss: true) { _ = try? await client.delete($0.key) }
       }
       #expect(try await keys(client).isEmpty)
+    }
+  }
+
+  @Test func withLockIgnoresALossOnRequest() async throws {
+    try await withSessions { client, session, _ in
+      let wasDeleted = try await Lock.withLock("n", session, cancelOnLoss: false) { try await client.delete($0.key) }
+      #expect(wasDeleted)
+    }
+  }
+
+  @Test func theBodyOfWithLockRunsOnTheCallersActorAndNeedsNoSendableState() async throws {
+    final class Counter { var count = 0 }
+    @MainActor func count(_ session: Session) async throws -> Int {
+      let counter = Counter()
+      let returned = try await Lock.withLock("n", session) { _ in
+        await Task.yield()
+        MainActor.assertIsolated()
+        counter.count += 1
+        return counter
+      }
+      return returned.count
+    }
+    try await withSessions { _, session, _ in
+      let counted = try await count(session)
+      #expect(counted == 1)
     }
   }
 
