@@ -67,6 +67,8 @@ let package = Package(
     .target(name: "CProcessor", path: "Sources/Shims/CProcessor"),
     // The process's command-line arguments.
     .target(name: "CArguments", path: "Sources/Shims/CArguments"),
+    // Child processes that end with their parent.
+    .target(name: "CChildren", path: "Sources/Shims/CChildren"),
     // DNS queries that getaddrinfo does not offer.
     .target(name: "CNames", path: "Sources/Shims/CNames"),
     // `make deps` installs these. With `pkgConfig`, a user of one library would be warned about the others' packages.
@@ -199,8 +201,8 @@ let package = Package(
     module(
       "NeedletailSubcommands",
       dependencies: [
-        "NeedletailBackend", "NeedletailDumps", "NeedletailMember", "NeedletailMessages", "NeedletailSnapshot",
-        "NeedletailThreads", "NeedletailWAL",
+        "NeedletailBackend", "NeedletailBytes", "NeedletailDumps", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailMessages", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
       ]),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
@@ -220,7 +222,7 @@ let package = Package(
     executable(
       "needletailctl",
       dependencies: [
-        "CArguments", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
+        "CArguments", "CChildren", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
         "NeedletailMVCC", "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS",
         "NeedletailThreads",
       ]),
@@ -253,7 +255,7 @@ let package = Package(
     executable(
       "needletail-bench", in: "Benchmarks",
       dependencies: [
-        "BenchDrivers", "BenchReports", "NeedletailCommit", "NeedletailYAML",
+        "BenchDrivers", "BenchReports", "CArguments", "NeedletailCommit", "NeedletailYAML",
         external("ArgumentParser", "swift-argument-parser"),
       ]),
     executable("swift-client-bench", in: "Benchmarks", dependencies: ["NeedletailClient"]),

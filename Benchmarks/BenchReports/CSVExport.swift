@@ -32,8 +32,13 @@ package enum CSVExport {
     }
     let lines = [columns.map(cell)] + rows.map { row in columns.map { cell(row[$0] ?? "") } }
     let path = beside(results, ".csv")
+    try checkReplaceable(path)
     try Data(lines.map { $0.joined(separator: ",") + "\n" }.joined().utf8).write(to: URL(fileURLWithPath: path))
     return path
+  }
+
+  package static func checkReplaceable(_ path: String) throws {
+    try requireOwnFile(path) { $0.hasPrefix(shared.joined(separator: ",")) }
   }
 
   /// Per-operation columns, such as `read_p99_ns` and `beside_put_per_s`.
@@ -51,10 +56,4 @@ package enum CSVExport {
     guard let text = value as? String else { return value is NSNull ? "" : "\(value)" }
     return ResultTable.csv(text)
   }
-}
-
-/// The path of a file that is derived from a result file. It never equals `results`.
-package func beside(_ results: String, _ ending: String) -> String {
-  let name = (results as NSString).deletingPathExtension + ending
-  return name == results ? results + ending : name
 }

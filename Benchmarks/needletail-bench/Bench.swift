@@ -1,6 +1,7 @@
 import ArgumentParser
 import BenchDrivers
 import BenchReports
+import CArguments
 import Glibc
 import NeedletailCommit
 
@@ -17,10 +18,18 @@ struct Bench: ParsableCommand {
   static func main() {
     raiseOpenFileLimit()
     do {
+      hidePassword()
       let arguments = try RewrittenArguments(Array(CommandLine.arguments.dropFirst()))
       for warning in arguments.warnings { printToStderr("warning: " + warning) }
       main(arguments.words)
     } catch { exit(withError: ValidationError("\(error)")) }
+  }
+
+  /// Any local user can read the arguments with `ps`. `CommandLine` keeps the copy that it has made by then.
+  private static func hidePassword() {
+    for (at, (word, kept)) in zip(CommandLine.arguments, argumentsWithoutPassword).enumerated() where word != kept {
+      nt_hide_argument(Int32(at), Int32(kept.utf8.count + 1))
+    }
   }
 
   /// The usual soft limit of 1,024 is below the connections that a load may have. Servers inherit the new limit.

@@ -1,4 +1,5 @@
 // How a tree stores an LMDB database with flags: docs/internals/format-keys.md.
+import NeedletailMessages
 
 /// The flags of an LMDB database that a tree can record.
 package enum DatabaseKind: CaseIterable, Sendable {
@@ -54,7 +55,7 @@ package enum DatabaseKind: CaseIterable, Sendable {
   /// A tree's name for people, such as `ids (integerkey, dupsort)`.
   package static func title(of tree: String) -> String {
     let (name, kind) = database(in: tree)
-    return kind == .plain ? name : "\(name) (\(kind.flags.joined(separator: ", ")))"
+    return name.escapingControls + (kind == .plain ? "" : " (\(kind.flags.joined(separator: ", ")))")
   }
 
   // MARK: Entries

@@ -56,7 +56,7 @@ package struct PairLineReader: ~Copyable {
       case "key", "key64": try cursor.member(name, at: column, seen: &key, into: &keyBytes, &scratch)
       case "value", "value64": try cursor.member(name, at: column, seen: &value, into: &valueBytes, &scratch)
       case _ where isLenient: try cursor.skipValue(&scratch)
-      default: throw PairLineError(why: "unknown member \"\(name)\"", column: column)
+      default: throw PairLineError(why: "unknown member \"\(name.escapingControls)\"", column: column)
       }
     } while cursor.takeSeparator()
     try cursor.expect(UInt8(ascii: "}"))

@@ -43,10 +43,30 @@ package final class AtomicFile {
   private static func checkReplaceable(_ path: String) throws(SnapshotError) {
     var status = stat()
     guard lstat(path, &status) == 0 else { return }
-    // The rename would replace a device or a pipe with a regular file.
-    guard [S_IFREG, S_IFLNK].contains(status.st_mode & S_IFMT) else { throw .exists(path: path) }
+    guard !isSpecial(path) else { throw .exists(path: path) }
     guard !FileLock.isInUse(path) else { throw .database(.inUse(path: path)) }
     guard try !DatabaseSignature.isDatabase(path) else { throw .exists(path: path) }
+  }
+
+  /// Whether `path` is or leads to anything but a regular file. The rename would put one in its place, and for a link such
+  /// as /dev/stdout, that affects the whole machine.
+  package static func isSpecial(_ path: String) -> Bool {
+    var status = stat()
+    if stat(path, &status) == 0, status.st_mode & S_IFMT != S_IFREG { return true }
+    // A descriptor's link in /proc leads to a regular file if the output is redirected, and to nothing if it is closed.
+    var (hop, bytes) = (path, [CChar](repeating: 0, count: Int(PATH_MAX) + 1))
+    for _ in 0..<40 {
+      let parent = parentDirectory(of: hop)
+      let resolved = bytes.withUnsafeMutableBufferPointer {
+        realpath(parent, $0.baseAddress).map { String(cString: $0) }
+      }
+      if (resolved ?? parent).hasPrefix("/proc/") { return true }
+      let count = readlink(hop, &bytes, Int(PATH_MAX))
+      guard count > 0 else { break }
+      let target = bytes[..<count].withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
+      hop = target.hasPrefix("/") ? target : parent + "/" + target
+    }
+    return false
   }
 
   /// The message for a failed save. Other files are replaced, so `exists` alone would not explain the failure.
@@ -54,20 +74,33 @@ package final class AtomicFile {
     switch error {
     case .exists(let path) where (try? DatabaseSignature.isDatabase(path)) == true, .database(.inUse(let path)):
       "\(path) already exists and is a database, or a part of one, which a snapshot never replaces: choose another path"
+    case .exists(let path) where isSpecial(path):
+      "\(path) already exists and is not a regular file: choose another path, or - for standard output"
     default: "\(error)"
     }
   }
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
+    try Self.write(bytes, to: descriptor, named: temporaryPath, calls)
+  }
+
+  /// For a snapshot that a command sends to `-` instead of a file.
+  package static func writeToStandardOutput(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
+    try write(bytes, to: STDOUT_FILENO, named: "standard output", FileCalls())
+  }
+
+  private static func write(
+    _ bytes: UnsafeRawBufferPointer, to descriptor: Int32, named name: String, _ calls: FileCalls
+  ) throws(SnapshotError) {
     var rest = bytes
     while !rest.isEmpty {
       let written = calls.write(descriptor, rest)
       if written < 0 {
         if errno == EINTR { continue }
-        throw Self.error("write", temporaryPath, errno)
+        throw Self.error("write", name, errno)
       }
       // A write that makes no progress and reports no error would not succeed on retry.
-      guard written > 0 else { throw .noSpace(path: temporaryPath) }
+      guard written > 0 else { throw .noSpace(path: name) }
       rest = UnsafeRawBufferPointer(rebasing: rest[written...])
     }
   }

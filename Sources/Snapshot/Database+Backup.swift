@@ -14,7 +14,7 @@ extension Database {
   /// `progress` is called about once per MiB of data and returns false to cancel.
   ///
   /// Throws `exists` if `path`, or `path` with the suffix `.part`, is a Needletail or LMDB database, a directory, a
-  /// pipe or a device. Also throws `io`, `noSpace`, `cancelled` or `database`. The last wraps `corrupt`, `readersFull`,
+  /// pipe, a device, a descriptor, or a link to one of these. Also throws `io`, `noSpace`, `cancelled` or `database`. The last wraps `corrupt`, `readersFull`,
   /// or `inUse` if `path` is the file of an open database.
   @discardableResult
   public func backup(
@@ -33,17 +33,20 @@ package func isSameFile(_ a: String, _ b: String) -> Bool {
 }
 
 extension SnapshotStream {
-  /// Writes the whole stream to a file, which must not be the database itself.
+  /// Writes the whole stream to a file, which must not be the database itself. Nil is standard output.
   package func save(
-    to path: String, calls: FileCalls = FileCalls(), progress: ((SnapshotProgress) -> Bool)? = nil
+    to path: String?, calls: FileCalls = FileCalls(), progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
-    guard !isSameFile(path, database.filePath) else { throw .database(.inUse(path: path)) }
-    let file = try AtomicFile(path, calls: calls)
+    var file: AtomicFile?
+    if let path {
+      guard !isSameFile(path, database.filePath) else { throw .database(.inUse(path: path)) }
+      file = try AtomicFile(path, calls: calls)
+    }
     while let piece = try next() {
-      try file.write(piece)
+      if let file { try file.write(piece) } else { try AtomicFile.writeToStandardOutput(piece) }
       if let progress, !progress(self.progress) { throw .cancelled }
     }
-    try file.commit()
+    try file?.commit()
     return header
   }
 }

@@ -2,44 +2,69 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailBytes
 import NeedletailDumps
+import NeedletailMVCC
 import NeedletailMember
 import NeedletailSnapshot
 
 extension DatabaseCommand {
   static let backup = DatabaseCommand(
-    name: "backup", usage: "PATH FILE [--skip-damaged]", summary: "Writes a snapshot file of a database",
+    name: "backup", usage: "PATH FILE [--allow-incomplete] [--skip-damaged]",
+    summary: "Writes a snapshot file of a database",
     details: """
       FILE is compressed and checksummed (docs/internals/format-snapshot.md). It is written atomically and replaces an
       existing file, unless that is a Needletail or LMDB database. Inspect it with needletailctl snapshot status.
       Restore it with needletailctl snapshot restore for a server, or with needletail db restore for a database file.
-      Back up a running server with needletailctl snapshot save. For a data directory, the command reports the log
-      entries that the file lacks.
+      If FILE is -, the snapshot goes to standard output, and the summary to standard error.
+      Back up a running server with needletailctl snapshot save. After a crash, a server's latest writes are only in
+      its write-ahead log. The command then fails and keeps an earlier FILE, unless you give --allow-incomplete.
       A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
       the skipped ones. This temporarily needs disk space for a second copy next to FILE.
       """,
-    flags: [.skipDamaged]
+    flags: [.allowIncompleteBackup, .skipDamaged]
   ) { line throws(Failure) in
     try line.expect(2)
     let file = try file(in: line.arguments[0])
     do { try OfflineCopy(of: file)?.requireMember() } catch { throw .failed("\(error)") }
-    if line.isOn(.skipDamaged) { return try salvage(line.arguments[0], to: line.arguments[1]) }
+    let output = try BackupOutput(line.arguments[1])
+    if line.isOn(.skipDamaged) { return try salvage(line.arguments[0], to: output) }
     let database = try open(line.arguments[0])
     defer { database.close() }
     try requireData(in: database, line.arguments[0])
+    let applied = database.durableWords[StoreWord.appliedIndex]
+    try checkComplete(file, applied: applied, acceptsLoss: line.isOn(.allowIncompleteBackup))
     let bar = ProgressLine("backed up")
     let stream: SnapshotStream
     let header: SnapshotHeader
     do throws(SnapshotError) {
       stream = try SnapshotStream(database, prepare: StoreFields.prepare)
-      header = try stream.save(to: line.arguments[1]) { bar.show($0) }
+      header = try stream.save(to: output.path) { bar.show($0) }
     } catch { throw .failed(AtomicFile.message(for: error)) }
     bar.end()
-    warnOfMissingWrites(line.arguments[0], applied: header.store.index)
-    print("\(line.arguments[1]): \(header.entries) entries, \(stream.progress.bytes) bytes")
+    output.report("\(output.name): \(header.entries) entries, \(stream.progress.bytes) bytes")
   }
 
-  private static func salvage(_ path: String, to output: String) throws(Failure) {
+  private struct BackupOutput {
+    /// Nil for standard output.
+    let path: String?
+
+    init(_ argument: String) throws(Failure) {
+      path = argument == "-" ? nil : argument
+      guard path == nil else { return }
+      guard isatty(STDOUT_FILENO) == 0 else {
+        throw .usage("standard output is a terminal: redirect it, or name a file")
+      }
+      // The signal would leave the temporary database of --skip-damaged behind.
+      signal(SIGPIPE, SIG_IGN)
+    }
+
+    var name: String { path ?? "standard output" }
+
+    func report(_ line: String) { if path == nil { printError(line) } else { print(line) } }
+  }
+
+  private static func salvage(_ path: String, to output: BackupOutput) throws(Failure) {
     let bar = ProgressLine("backed up")
     if let database = try? open(path, immutable: true) {
       defer { database.close() }
@@ -51,17 +76,22 @@ extension DatabaseCommand {
     var options = DatabaseOptions()
     (options.readOnly, options.immutable) = (true, true)
     do { salvage = try Salvage(file) } catch { throw failure(error, opening: file, options) }
+    var bytes: UInt64 = 0
     do {
-      header = try salvage.backup(to: output, prepare: StoreFields.prepare) { bar.show($0) }
+      header = try salvage.backup(to: output.path, prepare: StoreFields.prepare) {
+        bytes = $0.bytes
+        return bar.show($0)
+      }
     } catch { throw .failed(AtomicFile.message(for: error)) }
     bar.end()
-    warnOfMissingWrites(path, applied: header.store.index)
+    try checkComplete(file, applied: header.store.index, acceptsLoss: true)
     for loss in salvage.losses {
       let entries = loss.entries == 1 ? "1 entry" : "\(loss.entries) entries"
-      print("skipped page \(loss.page): \(entries) of tree \(DatabaseKind.title(of: loss.tree)): \(loss.why)")
+      let tree = DatabaseKind.title(of: loss.tree)
+      output.report("skipped page \(loss.page): \(entries) of tree \(tree): \(loss.why.escapingControls)")
     }
     let missing = salvage.losses.reduce(0) { $0 &+ $1.entries }
-    print("\(output): \(header.entries) entries, \(size(output)) bytes; \(missing) entries skipped")
+    output.report("\(output.name): \(header.entries) entries, \(bytes) bytes; \(missing) entries skipped")
   }
 
   static let compact = DatabaseCommand(
@@ -73,6 +103,7 @@ extension DatabaseCommand {
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
     try line.expect(2)
+    try requireFile(line.arguments[1])
     let pageSize = try line.pageSize(pageSizeFlag)
     let database = try open(line.arguments[0])
     defer { database.close() }
@@ -93,6 +124,7 @@ extension DatabaseCommand {
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
     try line.expect(2)
+    try requireFile(line.arguments[1])
     let pageSize = try line.pageSize(pageSizeFlag)
     let bar = ProgressLine("restored")
     let header: SnapshotHeader
@@ -117,13 +149,24 @@ extension DatabaseCommand {
     do { try OfflineCopy(of: file)?.requireData(in: database) } catch { throw .failed("\(error)") }
   }
 
-  private static func warnOfMissingWrites(_ path: String, applied: UInt64) {
-    guard let file = try? file(in: path), let warning = OfflineCopy(of: file)?.warning(applied: applied) else { return }
-    printError("warning: " + warning)
+  static func requireFile(_ output: String) throws(Failure) {
+    if output == "-" { throw .usage("a database cannot be written to standard output: name a file") }
+  }
+
+  /// Fails if a copy of a server's database lacks entries of its log, unless `acceptsLoss`.
+  private static func checkComplete(_ file: String, applied: UInt64, acceptsLoss: Bool) throws(Failure) {
+    guard let copy = OfflineCopy(of: file) else { return }
+    let shortfall = copy.shortfall(applied: applied)
+    if let shortfall, !acceptsLoss { throw .failed("\(shortfall) To save it as it is, add --allow-incomplete") }
+    guard shortfall != nil || copy.hasPeers else { return }
+    let peers = " Other members may have acknowledged later writes that this member has not received."
+    printError("warning: \(shortfall ?? "the copy ends with log entry \(applied).")\(copy.hasPeers ? peers : "")")
   }
 }
 
 extension Flag {
   fileprivate static let skipDamaged = Flag(
-    "skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them")
+    "skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them; implies --allow-incomplete")
+  fileprivate static let allowIncompleteBackup = Flag(
+    "allow-incomplete", isSwitch: true, "save the database even if it lacks writes that are in the write-ahead log")
 }

@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailBytes
 import NeedletailDumps
 import NeedletailMember
 
@@ -45,7 +46,8 @@ extension DatabaseCommand {
     }
     print("\(report.pages) pages of \(pageSize) bytes, \(report.freePages) free")
     for problem in report.problems {
-      print("page \(problem.page): \(problem.reason.rawValue)\(problem.detail.isEmpty ? "" : ": " + problem.detail)")
+      let detail = problem.detail.isEmpty ? "" : ": " + problem.detail.escapingControls
+      print("page \(problem.page): \(problem.reason.rawValue)\(detail)")
     }
   }
 

@@ -6,7 +6,8 @@ import NeedletailDumps
 
 extension DatabaseCommand {
   static let importDump = DatabaseCommand(
-    name: "import", usage: "FILE < DUMP", summary: "Loads the output of LMDB's mdb_dump into a database file",
+    name: "import", usage: "FILE [--allow-incomplete] < DUMP",
+    summary: "Loads the output of LMDB's mdb_dump into a database file",
     details: """
       Reads standard input. Each named database becomes a tree, and the unnamed database becomes the tree "default".
 
@@ -18,29 +19,19 @@ extension DatabaseCommand {
       The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
       Named databases may have dupsort, integerkey and integerdup. Databases with reversekey or reversedup are rejected.
       Avoid mdb_dump -p: some versions do not escape backslashes, which makes the dump ambiguous.
-      """
+      The import fails if the dump is ambiguous, or has only the names of its databases.
+      """,
+    flags: [.allowIncompleteImport]
   ) { line throws(Failure) in
     try line.expect(1)
     guard isatty(STDIN_FILENO) == 0 else { throw .usage("standard input is a terminal: pipe mdb_dump's output to it") }
     let path = line.arguments[0]
+    try requireFile(path)
     let bar = ProgressLine("imported")
     var job = DumpImport(DumpReader(read: readInput)) { bar.show(entries: $0) }
-    try reportingErrors(bar) { try ImportTarget.with(path) { try job.run(into: $0) } }
-    if job.unmatchedRecords > 0 {
-      printError(
-        "warning: the dump seems to list named databases (\(job.unmatchedRecords)) without their contents. Their "
-          + "names are now keys of the tree default. To import their contents, use mdb_dump -a")
-    }
-    if let number = job.reader.ambiguousLine {
-      printError(
-        "warning: line \(number): a backslash was read as an escape, but some versions of mdb_dump -p do not escape "
-          + "backslashes. To be sure of the data, dump without -p")
-    }
-    if let number = job.reader.trimmedLine {
-      printError(
-        "warning: line \(number): an editor seems to have removed trailing spaces. Keys and values that ended in a "
-          + "space have lost it. To be sure of the data, dump without -p")
-    }
+    let acceptsLoss = line.isOn(.allowIncompleteImport)
+    try reportingErrors(bar) { try ImportTarget.with(path) { try job.run(into: $0, acceptsLoss: acceptsLoss) } }
+    for loss in job.losses { printError("warning: " + loss) }
     print("\(path): \(job.entries) entries imported")
   }
 
@@ -108,6 +99,8 @@ extension DatabaseCommand {
 }
 
 extension Flag {
+  fileprivate static let allowIncompleteImport = Flag(
+    "allow-incomplete", isSwitch: true, "import the dump even if data seems to be missing or altered")
   fileprivate static let tree = Flag("tree", "export only this tree")
   fileprivate static let print = Flag(
     "print", isSwitch: true, "write printable characters as text instead of hexadecimal, like mdb_dump -p")

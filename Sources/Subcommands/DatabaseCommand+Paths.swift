@@ -7,6 +7,10 @@ extension DatabaseCommand {
   /// The database file in a server's data directory or in a Python environment's directory. A file path is returned
   /// unchanged. The choice between the Python module's two names is that of python/needletail/_files.py.
   static func file(in path: String) throws(Failure) -> String {
+    // Opening a pipe would wait for its other end.
+    if let kind = status(of: path).map({ $0.st_mode & S_IFMT }), kind != S_IFREG, kind != S_IFDIR {
+      throw .failed("\(path) is not a regular file")
+    }
     guard isDirectory(path) else { return path }
     let (server, own, shared) = (path + "/member/db", path + "/data.ntdb", path + "/data.mdb")
     guard !isDirectory(path + "/member") else { return server }

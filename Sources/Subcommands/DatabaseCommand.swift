@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailBytes
 import NeedletailMessages
 import NeedletailSnapshot
 
@@ -79,7 +80,7 @@ package struct DatabaseCommand: Sendable {
         printError("\(program) \(name): \(why)\nusage: \(program) \(name) \(usage)")
         return 2
       case .failed(let why):
-        printError("\(program) \(name): \(why)")
+        printError("\(program) \(name): \(why.escapingControls)")
         return 1
       }
     }

@@ -62,6 +62,19 @@ final class DestinationTests {
     #expect(try read(directory.file("other")) == [1, 2, 3])
   }
 
+  @Test(arguments: ["pipe", "descriptor", "closed descriptor"]) func aBackupReplacesNoLinkToAStream(kind: String) throws
+  {
+    let descriptor = open(directory.file("redirected"), O_CREAT | O_WRONLY, 0o600)
+    defer { close(descriptor) }
+    try #require(mkfifo(directory.file("pipe"), 0o600) == 0)
+    let target = kind == "pipe" ? "pipe" : "/proc/self/fd/\(kind == "descriptor" ? descriptor : 1 << 20)"
+    try #require(symlink(target, directory.file("stdout")) == 0 && symlink("stdout", output) == 0)
+    for path in [output, directory.file("stdout")] {
+      #expect(throws: SnapshotError.exists(path: path)) { try self.source.backup(to: path) }
+      #expect(AtomicFile.message(for: .exists(path: path)).contains("not a regular file"))
+    }
+  }
+
   @Test func aBackupReplacesNoSegmentOfALog() throws {
     try write(zeros(4) + Array("NTLG".utf8) + zeros(4088), output)
     try expectRefusal(for: output)
@@ -104,10 +117,6 @@ final class DestinationTests {
   @Test func aBackupNeverWritesIntoAPipe() throws {
     try #require(mkfifo(directory.file("pipe"), 0o600) == 0 && symlink("pipe", output + ".part") == 0)
     #expect(throws: SnapshotError.exists(path: output + ".part")) { try self.source.backup(to: self.output) }
-    // Only the link is replaced, and nothing waits for the pipe.
-    try #require(rename(output + ".part", output) == 0)
-    try source.backup(to: output)
-    try SnapshotReader(output).verify()
   }
 
   @Test(arguments: ["", ".part"]) func aBackupReplacesSnapshotsAndOtherFiles(suffix: String) throws {

@@ -138,6 +138,6 @@ final class IntegerDumpTests {
 
   @Test func aTitleNamesTheFlags() {
     let titles = ["a", "a\0", "a\0k", "a\0ki", "a\0x"].map { DatabaseKind.title(of: $0) }
-    #expect(titles == ["a", "a (dupsort)", "a (integerkey)", "a (integerkey, dupsort, integerdup)", "a\0x"])
+    #expect(titles == ["a", "a (dupsort)", "a (integerkey)", "a (integerkey, dupsort, integerdup)", #"a\0x"#])
   }
 }

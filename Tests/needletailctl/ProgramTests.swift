@@ -279,7 +279,7 @@ private final class Counter: @unchecked Sendable {
     #expect(unknown.status == 1)
     #expect(try run(nil, "get", "--help").output.contains("--print-value-only"))
     #expect(try run(nil, [], environment: [:]).output.contains("COMMANDS:"))
-    #expect(try run(nil, "version").output == "needletailctl version: 0.7.0\nAPI version: 3.4\n")
+    #expect(try run(nil, "version").output == "needletailctl version: 0.8.0\nAPI version: 3.4\n")
     let environment = ["ETCDCTL_ENDPOINTS": "http://\(server.endpoint)", "ETCDCTL_WRITE_OUT": "json"]
     let seen = try run(nil, ["get", "a"], environment: environment)
     #expect(seen.output == "{\(headerJSON)1,\"raft_term\":2}}\n")
@@ -475,7 +475,9 @@ private final class Counter: @unchecked Sendable {
     #expect(mkfifo(pipe, 0o600) == 0 && symlink(pipe, link) == 0)
     for path in [pipe, link, folder.path] {
       let rejected = try run(server, "snapshot", "save", path)
-      #expect(rejected.status == 128 && rejected.errors.hasPrefix("Error: can't save to \(path): it is "), "\(path)")
+      #expect(
+        rejected.status == 128 && rejected.errors.hasPrefix("Error: \(path) already exists and is not a regular file"),
+        "\(path)")
     }
     #expect(try FileManager.default.destinationOfSymbolicLink(atPath: link) == pipe)
     #expect(server.received.isEmpty)

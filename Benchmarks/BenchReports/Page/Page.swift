@@ -69,16 +69,21 @@ struct Page {
   private static let script = String(decoding: PackageResources.page_js, as: UTF8.self)
   private static let style = String(decoding: PackageResources.page_css, as: UTF8.self)
 
-  /// The Content-Security-Policy forbids network requests, and all scripts except the page's own.
-  private func head(_ nonce: String) -> String {
-    """
+  /// By which a later run recognizes the file as a report.
+  static let start = """
     <!doctype html>
     <html lang="en" class="plain">
     <head>
     <meta charset="utf-8">
     <meta name="viewport" content="width=device-width,initial-scale=1">
     <meta name="color-scheme" content="light dark">
-    <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'nonce-\(nonce)'">
+    <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src data:;
+    """
+
+  /// The Content-Security-Policy forbids network requests, and all scripts except the page's own.
+  private func head(_ nonce: String) -> String {
+    """
+    \(Self.start) style-src 'unsafe-inline'; script-src 'nonce-\(nonce)'">
     <title>\(analysis.title.markup)</title>
     <link rel="icon" href="data:,">
     <style>

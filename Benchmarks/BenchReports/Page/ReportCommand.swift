@@ -60,7 +60,8 @@ package struct ReportCommand: ParsableCommand {
     if results.contains(where: { URL(fileURLWithPath: $0).standardized == URL(fileURLWithPath: out).standardized }) {
       throw ValidationError("\(flag) would overwrite a result file: use another name")
     }
-    do { try Data(text.utf8).write(to: URL(fileURLWithPath: out), options: .atomic) } catch {
+    // An atomic write would replace a link such as /dev/stdout.
+    do { try Data(text.utf8).write(to: URL(fileURLWithPath: out)) } catch {
       throw BenchError("cannot write \(out): \(error.localizedDescription)")
     }
   }

@@ -56,6 +56,7 @@ struct MatrixRun {
     try FreeMemory.require(32 << 20, for: "the benchmark's own threads", under: FreeMemory.virtual)
     var suite = suite
     for case .file(let path) in suite.matrix.datasets.map(\.source) { try options.checkOutput(spares: path) }
+    if options.csv, let out = options.out { try CSVExport.checkReplaceable(beside(Output.target(out).path, ".csv")) }
     try suite.askForPasswords()
     let (session, datasets) = (try Session(suite, self), suite.matrix.datasets)
     defer { session.removeDirectories() }
@@ -104,6 +105,7 @@ struct MatrixRun {
   /// Runs `report` in a child process, so that a failure there cannot fail the run or lose its results.
   private static func writePage(of results: String) -> String {
     let page = beside(results, ".html")
+    do { try checkPageIsReplaceable(page) } catch { return "No HTML report was written: \(error)" }
     // A stale page would be mistaken for this run's.
     try? FileManager.default.removeItem(atPath: page)
     _ = Binary.own.flatMap { Machine.output($0.path, ["report", results, "--out", page]) }

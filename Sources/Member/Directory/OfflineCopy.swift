@@ -30,19 +30,23 @@ package struct OfflineCopy {
     if (try? MemberTable(database, reader.pin()))?.awaitsRescue == true { throw .rescueUnfinished(path: member) }
   }
 
-  /// Nil if a copy that ends with entry `applied` has every acknowledged write.
-  package func warning(applied: UInt64) -> String? {
-    let device = ReadOnlyLogDevice(member + "/wal")
-    let hasPeers =
-      HistoryFile(memberDirectory: member).load().map { !$0.members.isEmpty }
+  private var device: ReadOnlyLogDevice { ReadOnlyLogDevice(member + "/wal") }
+
+  /// Other members may then have acknowledged writes that this one has not received.
+  package var hasPeers: Bool {
+    HistoryFile(memberDirectory: member).load().map { !$0.members.isEmpty }
       ?? ((try? TermFile(device))?.hasHadPeers == true)
+  }
+
+  /// What a copy that ends with entry `applied` lacks of this member's own log, and the remedy. Nil if it lacks nothing.
+  /// The entries cannot simply be applied, because some may never have been committed.
+  package func shortfall(applied: UInt64) -> String? {
     let start = "the copy ends with log entry \(applied)."
-    let peers = hasPeers ? " Other members may have acknowledged later writes that this member has not received." : ""
     let last: UInt64
     do { last = try lastWrite(on: device) } catch {
-      return "\(start) Later writes are missing from it, and the write-ahead log cannot be read: \(error).\(peers)"
+      return "\(start) Later writes are missing from it, and the write-ahead log cannot be read: \(error)."
     }
-    guard last > applied else { return hasPeers ? start + peers : nil }
+    guard last > applied else { return nil }
     let remedy =
       hasPeers
       ? "use needletailctl snapshot save while the cluster has a quorum. If the quorum is lost for good, start this member "
@@ -50,7 +54,7 @@ package struct OfflineCopy {
       : "start and stop the server, and repeat this command"
     return
       "\(start) It lacks entries of the write-ahead log, up to entry \(last), which may be acknowledged writes. "
-      + "To include them, \(remedy).\(peers)"
+      + "To include them, \(remedy)."
   }
 
   /// The index of the last entry that is not empty.

@@ -1,11 +1,12 @@
 // Runs a child process and waits for it.
 
+import CChildren
 import Glibc
 import NeedletailMessages
 
 enum ChildProcess {
   /// A child's failure: the message as Go words it, and the exit status that a shell would report.
-  struct ChildFailure {
+  struct ChildFailure: Error {
     let why: String
     var status = ExitStatus.failure
   }
@@ -13,6 +14,17 @@ enum ChildProcess {
   /// Runs the command `words` with additional environment variables. The child inherits the standard streams. Returns
   /// nil on success.
   static func run(_ words: [[UInt8]], variables: [[UInt8]]) -> ChildFailure? {
+    let child: pid_t
+    do { child = try start(words, variables: variables, deathSignal: 0) } catch { return error }
+    var status: Int32 = 0
+    while waitpid(child, &status, 0) < 0 {
+      guard errno == EINTR else { return ChildFailure(why: "wait: \(String(cString: strerror(errno)).lowercased())") }
+    }
+    return failure(ofWaitStatus: status)
+  }
+
+  /// Unless `deathSignal` is 0, the child receives it when the calling thread ends.
+  static func start(_ words: [[UInt8]], variables: [[UInt8]], deathSignal: Int32) throws(ChildFailure) -> pid_t {
     var inherited: [[UInt8]] = []
     var entry = environ
     while let text = entry.pointee {
@@ -21,27 +33,18 @@ enum ChildProcess {
     }
     var child: pid_t = 0
     let code = withStrings(words) { arguments in
-      withStrings(merge(variables, into: inherited)) { environment -> Int32 in
-        guard let program = arguments[0] else { return ENOENT }
-        // Clear the signal mask: the child must not inherit the signals that this process blocks.
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        var signals = sigset_t()
-        sigemptyset(&signals)
-        posix_spawnattr_setsigmask(&attributes, &signals)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
-        return posix_spawnp(&child, program, nil, &attributes, arguments, environment)
+      withStrings(merge(variables, into: inherited)) { environment in
+        words.isEmpty ? ENOENT : nt_spawn(&child, arguments, environment, deathSignal)
       }
     }
     if code == ENOENT {
-      return ChildFailure(why: "exec: \(quoted(words.first ?? [])): executable file not found in $PATH")
+      throw ChildFailure(why: "exec: \(quoted(words.first ?? [])): executable file not found in $PATH")
     }
-    guard code == 0 else { return ChildFailure(why: "fork/exec: \(String(cString: strerror(code)).lowercased())") }
-    var status: Int32 = 0
-    while waitpid(child, &status, 0) < 0 {
-      guard errno == EINTR else { return ChildFailure(why: "wait: \(String(cString: strerror(errno)).lowercased())") }
-    }
+    guard code == 0 else { throw ChildFailure(why: "fork/exec: \(String(cString: strerror(code)).lowercased())") }
+    return child
+  }
+
+  static func failure(ofWaitStatus status: Int32) -> ChildFailure? {
     let signal = status & 0x7f
     if signal != 0 {
       return ChildFailure(why: "signal: \(String(cString: strsignal(signal)).lowercased())", status: 128 + signal)

@@ -26,7 +26,10 @@ extension Command {
   static let endpointHashKV = Command(
     words: ["endpoint", "hashkv"], usage: "",
     summary: "Prints the KV history hash for each endpoint in --endpoints",
-    details: "The hashes of two endpoints are comparable if both have compacted to the same revision.",
+    details: """
+      Two hashes are comparable if they are of the same revision, and both members have compacted to the same revision.
+      The command fails if two such hashes of one cluster differ. While clients write, give all a revision with --rev.
+      """,
     flags: [cluster, Flag(.rev, value: "REVISION", "maximum revision to hash (default: all revisions)")]
   ) { line throws(Failure) in try EndpointCommand.hashKV(line) }
 }
@@ -67,6 +70,15 @@ enum EndpointCommand {
       }
     }
     EndpointOutput(format: options.format).hashes(rows)
+    let comparable = Dictionary(grouping: rows) { row in
+      // etcd 3.4 does not report the revision that it has hashed.
+      let header = row.response.header
+      let revision = [row.response.hashRevision, request.revision].first { $0 > 0 } ?? header.revision
+      return [Int64(bitPattern: header.clusterID), revision, row.response.compactRevision]
+    }
+    if let group = comparable.values.first(where: { Set($0.map(\.response.hash)).count > 1 }) {
+      throw .message("the data differs between \(group.map(\.endpoint).joined(separator: ", ")) at the same revision")
+    }
     if let failure { throw .client(failure) }
   }
 

@@ -4,6 +4,7 @@ enum FlagName: String, CaseIterable, CustomStringConvertible {
   case cacert, cert, cluster, consistency, debug, detail, endpoints, help, hex, interactive, key, keys, learner
   case lease, limit, listen, load, name, once, order, password, physical, prefix, range, rev, skip, stream, ttl
   case user, version, window
+  case allowIncomplete = "allow-incomplete"
   case authJWTToken = "auth-jwt-token"
   case autoCompact = "auto-compact"
   case autoDefrag = "auto-defrag"

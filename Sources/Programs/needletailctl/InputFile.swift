@@ -5,6 +5,10 @@ import NeedletailMessages
 
 /// A line reader. It owns its buffer, and closes the descriptor unless that is standard input.
 final class InputFile {
+  /// No server accepts a larger request.
+  static let requestBytesMax = 60 << 20
+  static let tooLarge = Failure.message(
+    "standard input is too large: no server accepts a request of more than \(requestBytesMax >> 20) MiB")
   /// The maximum line length. It covers the largest request in base64, with its JSON syntax.
   static let longestLine = 64 << 20
 
@@ -106,12 +110,13 @@ final class InputFile {
     }
   }
 
-  /// Reads a descriptor until end of file.
+  /// Reads a descriptor until end of file, or throws once it exceeds the largest request.
   static func readAll(_ descriptor: Int32) throws(Failure) -> [UInt8] {
     var buffer = OutBuffer()
     defer { buffer.free() }
     while true {
-      let room = max(1 << 16, buffer.count)
+      guard buffer.count <= requestBytesMax else { throw tooLarge }
+      let room = 1 << 16
       let count = try read(descriptor, buffer.reserve(room), room, "standard input")
       if count == 0 { return [UInt8](buffer.bytes) }
       buffer.advance(count)

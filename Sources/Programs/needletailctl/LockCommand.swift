@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailClient
+import NeedletailThreads
 
 extension Command {
   static let lock = Command(
@@ -11,6 +12,10 @@ extension Command {
       program runs and exits with the program's status. The program receives the environment variables ETCD_LOCK_KEY
       and ETCD_LOCK_REV. Put -- before a program that has flags:
         needletailctl lock NAME -- sh -c 'echo "$ETCD_LOCK_KEY"'
+
+      If the lock is lost or needletailctl is killed, the program and its descendants get SIGTERM, and SIGKILL two
+      seconds later. The lock counts as lost when its key is deleted, or when no renewal is confirmed within the TTL.
+      On SIGTERM, needletailctl passes that signal on, and holds the lock until all of them have exited.
       """,
     flags: [Flag(.ttl, value: "SECONDS", "TTL of the lock's lease (default: 10)")]
   ) { line throws(Failure) in try LockCommand.lock(line) }
@@ -29,24 +34,53 @@ enum LockCommand {
     }
     let program = Array(line.arguments.dropFirst())
     let ttl = try line.number(.ttl) ?? 10
-    try perform(line) { (client, output) throws(ClientError) in
-      let session = try await Session(client, ttl: ttl)
-      let lock = try await Lock.acquire(String(decoding: name, as: UTF8.self), session)
-      let held = try await client.range(RangeRequest(.key(lock.key)))
-      guard !held.kvs.isEmpty else { return .message("lock lost on init") }
-      var failure: Failure?
-      if program.isEmpty {
-        output.range(held)
-        StandardOutput.flush()
-        await session.waitUntilOver()
-        if !Task.isCancelled { failure = .message("session expired") }
-      } else {
-        let variables = [Array("ETCD_LOCK_KEY=".utf8) + lock.key, Array("ETCD_LOCK_REV=\(held.header.revision)".utf8)]
-        failure = ChildProcess.run(program, variables: variables).map { .message($0.why, status: $0.status) }
+    let supervisor = program.isEmpty ? nil : try Supervisor(program)
+    let runner = try Runner(line)
+    defer { runner.client.close() }
+    let (session, lock, held) = try runner.run { (client) throws(ClientError) in
+      let session = try await Session(client, ttl: ttl) { supervisor?.expiry = $0 }
+      let lock = try await NeedletailClient.Lock.acquire(String(decoding: name, as: UTF8.self), session)
+      return (session, lock, try await client.range(RangeRequest(.key(lock.key))))
+    }
+    guard !held.kvs.isEmpty else { throw .message("lock lost on init") }
+    var status: Int32 = 0
+    if let supervisor {
+      supervisor.start(variables: [
+        Array("ETCD_LOCK_KEY=".utf8) + lock.key, Array("ETCD_LOCK_REV=\(held.header.revision)".utf8),
+      ])
+      status = try wait(for: supervisor, holding: lock, runner)
+    } else {
+      runner.output.range(held)
+      StandardOutput.flush()
+      guard try runner.isInterrupted(before: lock.waitForLoss) else { throw .message("session expired") }
+    }
+    try runner.run(isCancellable: false) { _ throws(ClientError) in
+      try await lock.release()
+      try await session.close()
+    }
+    if status != 0 { throw .reported(status: status) }
+  }
+
+  /// Returns the program's exit status.
+  private static func wait(for supervisor: Supervisor, holding lock: NeedletailClient.Lock, _ runner: Runner)
+    throws(Failure) -> Int32
+  {
+    let isLost = Guarded(false)
+    let watch = Task {
+      await lock.waitForLoss()
+      guard !Task.isCancelled else { return }
+      isLost.withLock { $0 = true }
+      kill(getpid(), Runner.wakeSignal)
+    }
+    defer { watch.cancel() }
+    while true {
+      let hasLost = isLost.withLock { $0 } || supervisor.expiry <= .now
+      if let status = supervisor.exitStatus() {
+        guard hasLost else { return status }
+        throw .message("the lock was lost, so the program was stopped")
       }
-      try await finish { () throws(ClientError) in try await lock.release() }
-      try await finish { () throws(ClientError) in try await session.close() }
-      return failure
+      if hasLost { supervisor.reportLoss() }
+      if runner.nextSignal() == SIGTERM { supervisor.stop() }
     }
   }
 
@@ -58,85 +92,92 @@ enum LockCommand {
     let proposal = line.arguments.count == 2 ? line.arguments[1] : nil
     if line.isOn(.listen) {
       guard proposal == nil else { throw .arguments("proposal given but -l is set") }
-      return try perform(line) { (client, output) throws(ClientError) in
-        do {
-          for try await leader in Election.observe(name, client) {
-            output.range(leader)
-            StandardOutput.flush()
-          }
-        } catch let error as ClientError {
-          throw error
-        } catch {
-          return nil
-        }
-        return Task.isCancelled ? nil : .message("elect: observer lost")
-      }
+      return try observe(name, Runner(line))
     }
     guard let proposal else { throw .arguments("no proposal argument but -l not set") }
-    try perform(line) { (client, output) throws(ClientError) in
+    let runner = try Runner(line)
+    defer { runner.client.close() }
+    let (session, election, held) = try runner.run { (client) throws(ClientError) in
       let session = try await Session(client)
       let election = try await Election.campaign(name, value: proposal, session)
-      output.range(try await client.range(RangeRequest(.key(election.key))))
-      StandardOutput.flush()
-      await session.waitUntilOver()
-      guard Task.isCancelled else { return .message("elect: session expired") }
-      try await finish { () throws(ClientError) in try await election.resign() }
-      try await finish { () throws(ClientError) in try await session.close() }
-      return nil
+      return (session, election, try await client.range(RangeRequest(.key(election.key))))
+    }
+    runner.output.range(held)
+    StandardOutput.flush()
+    guard try runner.isInterrupted(before: session.waitUntilOver) else { throw .message("elect: session expired") }
+    try runner.run(isCancellable: false) { _ throws(ClientError) in
+      try await election.resign()
+      try await session.close()
     }
   }
 
-  /// Runs cleanup that must complete even if the task is cancelled.
-  private static func finish(
-    _ body: @escaping @Sendable () async throws(ClientError) -> Void
-  ) async throws(ClientError) {
-    let outcome = await Task.detached { () -> ClientError? in
-      do throws(ClientError) {
-        try await body()
-        return nil
+  private static func observe(_ name: String, _ runner: Runner) throws(Failure) {
+    defer { runner.client.close() }
+    let isInterrupted = try runner.run { (client) throws(ClientError) in
+      do {
+        for try await leader in Election.observe(name, client) {
+          runner.output.range(leader)
+          StandardOutput.flush()
+        }
+      } catch let error as ClientError {
+        throw error
       } catch {
-        return error
+        return true
       }
-    }.value
-    if let outcome { throw outcome }
+      return Task.isCancelled
+    }
+    guard isInterrupted else { throw .message("elect: observer lost") }
   }
+}
 
-  // MARK: Cancellation by signal
+/// Runs a client's asynchronous calls from the main thread, which receives the signals meanwhile.
+private struct Runner: Sendable {
+  /// With which a task wakes the main thread.
+  static let wakeSignal = SIGUSR1
 
-  private typealias Body = @Sendable (Client, KeyValueOutput) async throws(ClientError) -> Failure?
+  let client: Client
+  let output: KeyValueOutput
+  private var signals = sigset_t()
 
-  /// The task's result. Sendable because it is written before SIGUSR1 is sent, and read after that signal is received.
-  private final class Outcome: @unchecked Sendable {
-    var failure: Failure?
-  }
-
-  /// Runs `body` in a task and waits for it. SIGINT and SIGTERM cancel the task.
-  private static func perform(_ line: ParsedLine, _ body: @escaping Body) throws(Failure) {
+  init(_ line: ParsedLine) throws(Failure) {
     let options = try GlobalOptions(line)
     if options.format == .table { throw KeyValueOutput.noTable }
-    // Threads created later inherit this mask, so only `sigwait` below receives these signals.
-    var signals = sigset_t()
-    sigemptyset(&signals)
-    for signal in [SIGINT, SIGTERM, SIGUSR1] { sigaddset(&signals, signal) }
+    // Threads created later inherit this mask, so only `nextSignal` receives these signals.
+    for signal in [SIGINT, SIGTERM, SIGCHLD, Self.wakeSignal] { sigaddset(&signals, signal) }
     pthread_sigmask(SIG_BLOCK, &signals, nil)
-    let client: Client
     do {
       client = try Client(
         endpoints: options.endpoints, timeout: options.commandTimeout, dialTimeout: options.dialTimeout)
     } catch {
       throw .client(error)
     }
-    let outcome = Outcome()
-    let output = KeyValueOutput(format: options.format, hex: options.hex)
+    output = KeyValueOutput(format: options.format, hex: options.hex)
+  }
+
+  func nextSignal() -> Int32 { withUnsafePointer(to: signals) { sigwaitinfo($0, nil) } }
+
+  /// Runs `body` in a task and waits for it. If it `isCancellable`, SIGINT and SIGTERM cancel the task.
+  func run<Value: Sendable>(
+    isCancellable: Bool = true, _ body: @escaping @Sendable (Client) async throws(ClientError) -> Value
+  ) throws(Failure) -> Value {
+    let outcome = Guarded<Result<Value, ClientError>?>(nil)
     let task = Task {
-      do throws(ClientError) { outcome.failure = try await body(client, output) } catch {
-        outcome.failure = .client(error)
-      }
-      kill(getpid(), SIGUSR1)
+      let result: Result<Value, ClientError>
+      do throws(ClientError) { result = .success(try await body(client)) } catch { result = .failure(error) }
+      outcome.withLock { $0 = result }
+      kill(getpid(), Self.wakeSignal)
     }
-    var signal: Int32 = 0
-    while sigwait(&signals, &signal) == 0, signal != SIGUSR1 { task.cancel() }
-    client.close()
-    if let failure = outcome.failure { throw failure }
+    while true {
+      if let result = outcome.withLock({ $0 }) { return try result.mapError(Failure.client).get() }
+      if [SIGINT, SIGTERM].contains(nextSignal()), isCancellable { task.cancel() }
+    }
+  }
+
+  /// Whether SIGINT or SIGTERM has come before `wait` returned.
+  func isInterrupted(before wait: @escaping @Sendable () async -> Void) throws(Failure) -> Bool {
+    try run { _ in
+      await wait()
+      return Task.isCancelled
+    }
   }
 }

@@ -14,7 +14,13 @@ extension Command {
       is written to FILE.part, and renamed to FILE once it is complete, verified and durable. If you repeat an
       interrupted command within a minute and the server still has the snapshot, the download resumes. Otherwise it
       restarts. An existing FILE is replaced, unless it is a Needletail or LMDB database.
-      """
+
+      The snapshot has every write that was acknowledged before the command. If the server cannot confirm that, as
+      without a quorum, the command fails and keeps an earlier FILE.
+
+      If FILE is -, the snapshot goes to standard output. It is then neither verified nor resumed.
+      """,
+    flags: [Flag(.allowIncomplete, "save the server's data even if it may lack acknowledged writes")]
   ) { line throws(Failure) in try SnapshotCommand.save(line) }
 
   static let snapshotStatus = Command(
@@ -43,10 +49,20 @@ enum SnapshotCommand {
     guard options.endpoints.count == 1 else {
       throw .arguments("snapshot must be requested to one selected node, not multiple \(options.endpoints)")
     }
-    try rejectSpecialFile(path)
-    // The server would keep the snapshot of a failed download for a minute.
-    do { try AtomicFile.checkDestination(path) } catch { throw .unsaved(error) }
+    if path == "-" {
+      guard isatty(STDOUT_FILENO) == 0 else {
+        throw .arguments("standard output is a terminal: redirect it, or name a file")
+      }
+    } else {
+      // The server would keep the snapshot of a failed download for a minute.
+      do { try AtomicFile.checkDestination(path) } catch {
+        guard case .exists(let name) = error, AtomicFile.isSpecial(name) else { throw .unsaved(error) }
+        throw .arguments(AtomicFile.message(for: error))
+      }
+    }
     let client = options.makeClient()
+    if !line.isOn(.allowIncomplete) { try confirmCurrent(client) }
+    if path == "-" { return try sendToStandardOutput(client) }
     if try StreamedSnapshot(path).save(from: client) { return }
     if let part = PartialSnapshot.sound(path + ".part") {
       do throws(Failure) {
@@ -60,15 +76,36 @@ enum SnapshotCommand {
     try receive(client, path, resuming: nil)
   }
 
-  /// The finished file is renamed over `path`. That must not replace a pipe, a device or a link to one, such as
-  /// /dev/stdout.
-  private static func rejectSpecialFile(_ path: String) throws(Failure) {
-    for name in [path, path + ".part"] {
-      var information = stat()
-      guard stat(name, &information) == 0, information.st_mode & S_IFMT != S_IFREG else { continue }
-      let kind = information.st_mode & S_IFMT == S_IFDIR ? "a directory" : "not a regular file"
-      throw .arguments("can't save to \(name): it is \(kind)")
+  /// After a linearizable read, the member has every acknowledged write. The Snapshot RPC itself needs no quorum, so that it
+  /// works in a disaster.
+  private static func confirmCurrent(_ client: BlockingClient) throws(Failure) {
+    var request = RangeRequest(.key([0]))
+    request.countOnly = true
+    do { _ = try client.range(request) } catch {
+      switch error {
+      // The snapshot's own authorization decides.
+      case .server(.permissionDenied), .server(.emptyUserName): return
+      case .unreachable, .invalidEndpoint, .server(.authenticationFailed): throw .client(error)
+      default:
+        throw .message(
+          "the member cannot confirm that it has every acknowledged write: \(error). Use a voter that has a quorum, or "
+            + "add --allow-incomplete to save this member's data as it is")
+      }
     }
+  }
+
+  private static func sendToStandardOutput(_ client: BlockingClient) throws(Failure) {
+    var (failure, bytes) = (SnapshotError?.none, 0)
+    func send(_ piece: UnsafeRawBufferPointer) -> Bool {
+      do { try AtomicFile.writeToStandardOutput(piece) } catch { failure = error }
+      bytes += piece.count
+      return failure == nil
+    }
+    do throws(ClientError) {
+      if try !client.streamSnapshot({ send($0.blob) }) { try client.readSnapshot { $0.bytes.withUnsafeBytes(send) } }
+    } catch { throw .client(error) }
+    if let failure { throw .unsaved(failure) }
+    StandardError.write("Snapshot of \(bytes) bytes written to standard output\n")
   }
 
   /// Throws `reported` if the server no longer has the snapshot to resume.

@@ -23,6 +23,7 @@ enum SnapshotExportCommand {
     guard paths.count == 2, !paths.contains("") else {
       throw .arguments("snapshot export expects two arguments, the snapshot and the file to create")
     }
+    guard paths[1] != "-" else { throw .arguments("an export cannot be written to standard output: name a file") }
     let format = try GlobalOptions(line, connects: false).format
     let summary = try export(paths[0], to: paths[1])
     if summary.v2Nodes > 0 {

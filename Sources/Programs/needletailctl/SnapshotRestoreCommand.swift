@@ -14,7 +14,10 @@ extension Command {
       lost+found. The data appears only after the whole snapshot is verified and durable. If root runs the command,
       the data gets the owner of the data directory or, if that does not exist, of its parent.
 
-      Keys, history and revisions are restored, but the membership is not: the restored server forms a new cluster.
+      Keys, leases and users are restored. The revision jumps ahead and the history is compacted, so that clients
+      read again instead of trusting what they saw after the snapshot. --bump-revision 0 keeps both.
+
+      The membership is not restored: the restored server forms a new cluster.
       Start it with needletail --data-dir DIR. For several members, restore the same file once per member, with
       that member's --name and --initial-advertise-peer-urls and the same --initial-cluster, then start them all.
       A restore that is killed leaves a directory DIR.restoring-… or DIR/member.restoring, which you can remove.
@@ -27,8 +30,8 @@ extension Command {
       Flag(.dataDir, value: "DIR", "data directory to create (default: ./NAME.needletail)"),
       Flag(.name, value: "NAME", "name of this member (default: default)"),
       Flag(.skipHashCheck, "do not verify the file's SHA-256"),
-      Flag(.bumpRevision, value: "N", "increase the revision by N, so that clients never see it decrease"),
-      Flag(.markCompacted, "mark earlier revisions as compacted; required with --bump-revision"),
+      Flag(.bumpRevision, value: "N", "increase the revision by N (default: 1000000000; 0 for a snapshot of etcd)"),
+      Flag(.markCompacted, "mark earlier revisions as compacted; required if you give --bump-revision"),
       Flag(.walDir, value: "DIR", "separate directory for the write-ahead log"),
       Flag(.storeFormat, value: "N", "store format: 2, or 1 if releases before 0.6.0 must open it (default: 2)"),
       Flag(.initialCluster, value: "LIST", "all members as comma-separated NAME=URL (default: only this member)"),
@@ -42,7 +45,7 @@ extension Command {
     let directory = line.text(.dataDir) ?? "./\(name).needletail"
     guard !directory.isEmpty else { throw Failure.message("--data-dir must not be empty") }
     var bar = SnapshotBar("read")
-    let options = try restoreOptions(line)
+    let options = try restoreOptions(line, isMigration: EtcdSnapshot.isOne(path))
     let revision: UInt64
     do throws(RecoveryError) {
       revision = try SnapshotRestore.run(path, to: directory, options) { progress in
@@ -60,6 +63,12 @@ extension Command {
       StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
     }
     StandardOutput.write("Snapshot of revision \(revision) restored to \(directory)\n")
+    if options.revisionBump > 0 {
+      StandardError.write(
+        "The revision includes a bump of \(options.revisionBump), and earlier revisions are compacted. Another restore of "
+          + "this file would use the same revisions again: if clients have seen them, give it a larger --bump-revision "
+          + "and --mark-compacted\n")
+    }
     if (try? UserTable.read(directory: directory))?.isEnabled == true {
       StandardOutput.write("Authentication is enabled: clients need the users and passwords of the snapshot\n")
     }
@@ -90,7 +99,8 @@ extension Command {
     return .message("\(error)")
   }
 
-  private static func restoreOptions(_ line: ParsedLine) throws(Failure) -> RestoreOptions {
+  /// A migration from etcd loses no writes, so its clients may continue from the revisions that they know.
+  private static func restoreOptions(_ line: ParsedLine, isMigration: Bool) throws(Failure) -> RestoreOptions {
     var options = RestoreOptions()
     options.skipsHashCheck = line.isOn(.skipHashCheck)
     options.log = line.text(.walDir)
@@ -106,6 +116,9 @@ extension Command {
         throw .badFlag(.bumpRevision, text, "expected a number of revisions")
       }
       options.revisionBump = count
+    } else if !isMigration {
+      options.revisionBump = 1_000_000_000
+      if line.bytes(.markCompacted) == nil { return options }
     }
     guard line.isOn(.markCompacted) == (options.revisionBump > 0) else {
       throw .arguments("--mark-compacted required if --bump-revision > 0")

@@ -55,6 +55,10 @@ enum TxnCommand {
   /// truncated script must not run.
   private static func nextLine(_ input: InputFile) throws(Failure) -> [UInt8]? {
     guard let line = try input.nextLine() else { throw .input("EOF before the empty line that ends a section") }
+    // Each line becomes a request of a few hundred bytes, so short ones count too.
+    guard input.position + 256 * Int64(input.lineCount) <= 2 * InputFile.requestBytesMax else {
+      throw InputFile.tooLarge
+    }
     let text = TxnScript.trim([UInt8](line))
     return text.isEmpty ? nil : text
   }

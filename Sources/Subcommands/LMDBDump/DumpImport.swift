@@ -20,8 +20,24 @@ struct DumpImport {
     self.progress = progress
   }
 
-  /// Imports the whole dump in one update, so that a failure changes nothing.
-  mutating func run(into database: Database) throws {
+  /// The signs that the dump's data is not all of the original's.
+  var losses: [String] {
+    let names =
+      "the dump seems to list named databases (\(unmatchedRecords)) without their contents, and their names become keys "
+      + "of the tree default. To import their contents, use mdb_dump -a"
+    let ambiguity = reader.ambiguousLine.map {
+      "line \($0): a backslash was read as an escape, but some versions of mdb_dump -p do not escape backslashes. To be "
+        + "sure of the data, dump without -p"
+    }
+    let trimming = reader.trimmedLine.map {
+      "line \($0): an editor seems to have removed trailing spaces. Keys and values that ended in a space have lost it. "
+        + "To be sure of the data, dump without -p"
+    }
+    return [unmatchedRecords > 0 ? names : nil, ambiguity, trimming].compactMap { $0 }
+  }
+
+  /// Imports the whole dump in one update, so that a failure changes nothing. Any of `losses` is one, unless `acceptsLoss`.
+  mutating func run(into database: Database, acceptsLoss: Bool = false) throws {
     trees = try Self.trees(of: database)
     // An earlier import of the unnamed database may have left records of this dump's databases.
     let hadUnnamed = trees.contains(Array(DumpFormat.unnamedTree.utf8))
@@ -35,6 +51,9 @@ struct DumpImport {
         throw DumpError("the input is empty; if the LMDB environment has no named databases, run mdb_dump without -a")
       }
       if hasUnnamed || hadUnnamed { try deleteDatabaseRecords(update) }
+      if let loss = losses.first, !acceptsLoss {
+        throw DumpError("\(loss). To import it as it is, add --allow-incomplete")
+      }
     }
   }
 
