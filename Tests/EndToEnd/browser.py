@@ -24,7 +24,7 @@ def program() -> str | None:
 class Browser:
     """One page. `complaints` has every message, error and request to a network that it made."""
 
-    def __init__(self, path: str):
+    def __init__(self, path: str, *flags: str):
         self.profile = tempfile.mkdtemp(prefix="needletail-browser-")
         down, self.commands = os.pipe()
         self.events, up = os.pipe()
@@ -39,7 +39,7 @@ class Browser:
 
         self.process = subprocess.Popen(
             [path, "--headless", "--disable-gpu", "--hide-scrollbars", "--disable-dev-shm-usage", "--no-first-run", "--disable-background-networking",
-             "--remote-debugging-pipe", f"--user-data-dir={self.profile}", *sandbox, "about:blank"],
+             "--remote-debugging-pipe", f"--user-data-dir={self.profile}", *sandbox, *flags, "about:blank"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, close_fds=False, preexec_fn=place_pipes)
         os.close(down)
         os.close(up)

@@ -207,13 +207,13 @@ def run(report, programs, folder, options, rng):
     path = os.path.join(folder, "config.yml")
     with open(path, "w") as file:
         file.write(f"name: 'from-file'\nlisten-client-urls: http://127.0.0.1:{port}\nmax-txn-ops: 1\nnonsense: [1, 2]\n"
-                   "client-transport-security:\n  client-cert-auth: true\n")
+                   "client-transport-security:\n  auto-tls: true\n")
     with Started(program, folder, "--name", "flag", variables={"ETCD_CONFIG_FILE": path, "ETCD_MAX_TXN_OPS": "100"}) as server:
         output = server.log()
         report.check(
             "loaded server configuration" in output and os.path.isdir(os.path.join(server.folder, "from-file.needletail")),
             "a configuration file stands for flags and variables", output)
-        report.check(all(f"name={name}" in output for name in ("nonsense", "--name", "--client-cert-auth")), "and it says what it ignores", output)
+        report.check(all(f"name={name}" in output for name in ("nonsense", "--name", "--auto-tls")), "and it says what it ignores", output)
         report.check(get(port, "/health") == 200 and server.stop() == 0, "it serves what the file says")
 
 

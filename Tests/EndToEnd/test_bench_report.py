@@ -5,6 +5,7 @@ import io
 import json
 import random
 import re
+import subprocess
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -253,3 +254,13 @@ def test_different_consistency_has_no_verdict(bench: Bench, matching: bool) -> N
     done = bench.analyze("compare", steady(1e5, **grpc) + others, steady(1e5, **SCHEMA_3 | grpc) + others)
     assert done.returncode == 2
     assert "grpc has serializable reads before and linearizable reads after" in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(("flag", "tag"), [("--out", "<html"), ("--svg", "<svg")], ids=["out", "svg"])
+def test_report_writes_through_links(bench: Bench, flag: str, tag: str) -> None:
+    link, file = bench.directory / "link", bench.directory / "file"
+    link.symlink_to("/proc/self/fd/1")
+    assert tag in bench.report(steady(1e5), f"{flag} link")
+    with file.open("w") as output:
+        subprocess.run([bench.program, "report", "run0.jsonl", flag, link], cwd=bench.directory, stdout=output, check=True, timeout=300)
+    assert tag in file.read_text() and link.is_symlink()

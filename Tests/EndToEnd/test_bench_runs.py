@@ -63,8 +63,34 @@ def test_only_a_matrix_writes_a_page(bench: Bench) -> None:
     bench.measure("ycsb --engines lmdb --workload-file workload --reps 1")
     assert page.read_text() == "mine"
     (bench.directory / "m.yaml").write_text("configurations: {lmdb: {engine: lmdb}}\ntest: full\n")
+    assert "No HTML report was written" in bench.measure("matrix m.yaml --n 10 --reps 1").text
+    assert page.read_text() == "mine"
+    page.unlink()
     bench.measure("matrix m.yaml --n 10 --reps 1")
-    assert "<html" in page.read_text()
+    first = page.read_text()
+    assert "<html" in first
+    bench.measure("matrix m.yaml --n 20 --reps 1")
+    assert "<html" in page.read_text() and page.read_text() != first
+
+
+SMALL_CSV_RUN = "engine --engines lmdb --tests full --threads 1 --n 10 --csv"
+
+
+@pytest.mark.parametrize("text", ["id,name\n1,anna\n", ""], ids=["table", "empty"])
+@pytest.mark.parametrize("is_link", [False, True], ids=["file", "link"])
+def test_csv_does_not_replace_another_file(bench: Bench, text: str, is_link: bool) -> None:
+    table = bench.out.with_suffix(".csv")
+    if is_link:
+        table.symlink_to("users")
+    table.write_text(text)
+    assert "out.csv exists" in bench.measure(f"{SMALL_CSV_RUN} --reps 1", status=1).text
+    assert (table.read_text(), table.is_symlink()) == (text, is_link)
+
+
+def test_csv_replaces_its_own_file(bench: Bench) -> None:
+    for repetitions in (2, 1):
+        rows = bench.measure(f"{SMALL_CSV_RUN} --reps {repetitions}").rows
+        assert len(bench.out.with_suffix(".csv").read_text().splitlines()) == 1 + len(rows)
 
 
 @pytest.mark.parametrize("interruption", [signal.SIGINT, pytest.param(signal.SIGKILL, marks=pytest.mark.soak)], ids=lambda number: number.name)

@@ -2,13 +2,14 @@
 
 import base64
 import re
+import shlex
 import subprocess
 import tempfile
 from pathlib import Path
 
 import pytest
 from benchrun import Bench
-from harness import eventually, prefix_end
+from harness import Process, eventually, prefix_end
 from harness.node import Node
 from harness.testbed import STABLE_ELECTIONS
 from harness.users import Caller, enable_users
@@ -125,6 +126,22 @@ def test_password_is_in_no_output(bench: Bench, node: Node, protocol: str, user:
     text = run.text + bench.call("report out.jsonl --out out.html")
     text += "".join((bench.directory / f"out.{kind}").read_text() for kind in ("jsonl", "csv", "html"))
     assert not any(part in text for part in PASSWORD.split(":"))
+
+
+@pytest.mark.parametrize("flag", ["--user ", "--user="], ids=["argument", "equals sign"])
+def test_password_is_not_in_the_process_list(bench: Bench, launcher: Launcher, flag: str) -> None:
+    node = launcher.node().start("--bcrypt-cost=4").ready()
+    root, _ = enable_users(node.port)
+    root.do("auth/user/changepw", name="alice", password=PASSWORD)
+    flags = f"{target(node)} {flag}alice:{PASSWORD} --prefix m/ --rates 10 --seconds 600"
+    process = Process(str(bench.directory / "bench.log"))
+    process.launch([str(bench.program), *shlex.split(bench.with_options(bench.short(flags)))], cwd=bench.directory)
+    with process:
+        assert eventually(lambda: "loaded" in process.log() or not process.alive(), 90) and process.alive(), process.log()
+        shown = Path(f"/proc/{process.pid}/cmdline").read_text()
+        process.stop()
+    assert "alice" in shown and "--prefix" in shown
+    assert not any(part in shown for part in PASSWORD.split(":"))
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)

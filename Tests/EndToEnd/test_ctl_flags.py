@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -232,3 +233,24 @@ def test_mirror_splits_a_revision_at_its_limits(launcher: Launcher, flag: str, t
             mirror.kill()
     if transactions:
         assert (copied - start, revision() - copied - 1) == (transactions, transactions)
+
+
+@pytest.mark.parametrize(("words", "input_command"), [
+    ("put huge/key", "head -c 200M /dev/zero"),
+    ("txn", "echo; yes put huge/key 1 | head -n 1000000"),
+    pytest.param("txn", "echo; yes put huge/key $(printf %0100000d 0) | head -n 2000", marks=pytest.mark.soak),
+], ids=["put", "short lines", "long lines"])
+def test_huge_input_is_not_read_to_its_end(member: Node, words: str, input_command: str) -> None:
+    with subprocess.Popen(["sh", "-c", input_command], stdout=subprocess.PIPE) as source:
+        done = subprocess.run(command(member, *words.split()), stdin=source.stdout, env=environment(), capture_output=True, text=True,
+                              timeout=TIMEOUT)
+    assert done.returncode == 1 and "standard input is too large" in done.stderr
+    assert source.returncode in (-signal.SIGPIPE, 128 + signal.SIGPIPE)
+    assert member.read(b"huge/key") is None
+
+
+@pytest.mark.parametrize("control", "\n\x1b\u202e", ids=lambda control: f"{ord(control):x}")
+def test_load_prints_a_name_without_control_characters(member: Node, tmp_path: Path, control: str) -> None:
+    (file := tmp_path / "pairs.jsonl").write_text(json.dumps({f"head{control}tail": 1}) + "\n")
+    done = attempt(member, "load", str(file))
+    assert done.returncode != 0 and re.search(r"head\\\S+tail", done.stderr)

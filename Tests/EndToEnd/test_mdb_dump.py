@@ -59,8 +59,8 @@ class Store:
         self.path = path
         self.db = (programs / "needletail", "db")
 
-    def load(self, dump: bytes) -> Result:
-        return run(*self.db, "import", self.path, stdin=dump)
+    def load(self, dump: bytes, *flags: str) -> Result:
+        return run(*self.db, "import", self.path, *flags, stdin=dump)
 
     def export(self, *flags: str) -> Result:
         return run(*self.db, "export", self.path, *flags)
@@ -100,7 +100,7 @@ def test_unnamed_database_is_the_default_tree(store: Store, tmp_path: Path, flag
 def test_records_of_named_databases(store: Store, tmp_path: Path) -> None:
     source = lmdb(tmp_path / "source", section({b"own": b"1"}) + section({b"k": b"v"}, "users") + section({}, "empty"))
     unnamed, named = output(run("mdb_dump", source)), output(run("mdb_dump", "-a", source))
-    assert b"mdb_dump -a" in store.load(unnamed).stderr
+    assert b"mdb_dump -a" in store.load(unnamed, "--allow-incomplete").stderr
     output(store.load(named))
     assert store.contents()[""] == {b"own": b"1"}
     store.path.unlink()
@@ -109,6 +109,18 @@ def test_records_of_named_databases(store: Store, tmp_path: Path) -> None:
     copy = lmdb(tmp_path / "copy", output(store.export()))
     assert output(run("mdb_dump", "-l", copy)).split() == [b"empty", b"users"]
     assert parse(output(run("mdb_dump", copy)))[""][b"own"] == b"1"
+
+
+@pytest.mark.parametrize("own", [{}, {b"k": b"new"}], ids=["names alone", "names and keys"])
+def test_dump_without_its_named_databases_changes_nothing(store: Store, tmp_path: Path, own: Entries) -> None:
+    dump = output(run("mdb_dump", lmdb(tmp_path / "source", section(own) + section({b"k": b"v"}, "users"))))
+    assert "mdb_dump -a" in error(store.load(dump))
+    assert store.files() == []
+    output(store.load(section({b"k": b"old"})))
+    assert "--allow-incomplete" in error(store.load(dump))
+    assert store.contents() == {"": {b"k": b"old"}}
+    assert store.load(dump, "--allow-incomplete").returncode == 0
+    assert store.contents()[""].keys() == {b"k", b"users"}
 
 
 def test_import_adds_to_an_existing_file(store: Store, tmp_path: Path) -> None:
@@ -175,7 +187,7 @@ def test_a_name_has_duplicates_or_not(store: Store, first: bytes, second: bytes,
 
 def test_records_of_named_databases_are_not_exported(store: Store) -> None:
     output(store.load(section({b"k": b"v"}, "a")))
-    assert store.load(section({b"a": bytes(40) + b"\xff" * 8, b"k": b"v"})).returncode == 0
+    assert store.load(section({b"a": bytes(40) + b"\xff" * 8, b"k": b"v"}), "--allow-incomplete").returncode == 0
     assert store.contents() == {"": {b"k": b"v"}, "a": {b"k": b"v"}}
 
 
@@ -214,7 +226,9 @@ def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) 
     (section({b"k": b"new"}) + b"garbage\n", "line 9: expected VERSION=3"),
     (section({b"k": b"new"}) + section({}, "default"), "would share one tree"),
     (b"VERSION=3\nformat=print\nHEADER=END\n k\n C:\\Users\nDATA=END\n", "line 5: invalid escape"),
-], ids=["empty", "long", "truncated", "key", "garbage", "default", "backslash"])
+    (b"VERSION=3\nformat=print\nHEADER=END\n k\n a\\\\b\nDATA=END\n", "dump without -p. To import it as it is, add --allow-incomplete"),
+    (b"VERSION=3\nformat=print\nHEADER=END\n k\n\nDATA=END\n", "dump without -p. To import it as it is, add --allow-incomplete"),
+], ids=["empty", "long", "truncated", "key", "garbage", "default", "backslash", "ambiguous", "trimmed"])
 def test_failed_import_changes_nothing(store: Store, dump: bytes, message: str) -> None:
     assert message in error(store.load(dump))
     assert store.files() == []
@@ -232,7 +246,7 @@ def test_dump_saved_by_an_editor(store: Store, newline: bytes) -> None:
 
 
 def test_trimmed_printable_dump_gets_a_warning(store: Store) -> None:
-    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n\nDATA=END\n").stderr
+    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n\nDATA=END\n", "--allow-incomplete").stderr
     assert store.contents() == {"": {b"k": b""}}
 
 
@@ -273,7 +287,7 @@ def test_path_that_is_not_utf8_is_not_misread(programs: Path, tmp_path: Path) ->
 
 
 def test_ambiguous_backslash_gets_a_warning(store: Store) -> None:
-    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n a\\\\b\nDATA=END\n").stderr
+    assert b"warning: line 5" in store.load(b"VERSION=3\nformat=print\nHEADER=END\n k\n a\\\\b\nDATA=END\n", "--allow-incomplete").stderr
     assert store.contents() == {"": {b"k": b"a\\b"}}
 
 
@@ -319,3 +333,13 @@ def test_server_database_is_rejected(programs: Path, launcher: Launcher, tmp_pat
     for path in (directory, directory / "member/db"):
         assert "server's" in error(Store(programs, path).load(section({b"k": b"v"})))
     assert (directory / "member/db").read_bytes() == before
+
+
+@pytest.mark.parametrize("control", "\x1b\r\b\x7f\x85\x9b\u2028\u202e", ids=lambda control: f"{ord(control):x}")
+def test_names_are_printed_without_control_characters(store: Store, control: str) -> None:
+    name = f"é{control}tail"
+    output(store.load(section({b"k": b"v"}, name)))
+    texts = [output(run(*store.db, command, store.path)).decode() for command in ("check", "stats")]
+    texts += [error(store.load(duplicates([], name))), error(store.export("--tree", name + "2"))]
+    for text in texts:
+        assert "é\\" in text and "tail" in text and control not in text

@@ -1,5 +1,6 @@
 """Settings that protect data or restrict access take effect, or the server reports that they do not."""
 
+import socket
 import ssl
 import struct
 import subprocess
@@ -8,10 +9,14 @@ from pathlib import Path
 
 import pytest
 from harness import eventually
+from harness.namespaces import private_network
 from harness.node import Node
 from harness.servers import environment
 from harness.testbed import STABLE_ELECTIONS, TIMEOUT
 from launcher import Launcher, launching, setting
+
+# With the default check, a member that differs soon stops being healthy.
+NO_DEFAULT_CHECK = "--corrupt-check-time=0"
 
 
 @pytest.fixture
@@ -33,7 +38,7 @@ def snapshots(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> list[
 
 def diverged_cluster(launcher: Launcher, snapshots: list[Path]) -> list[Node]:
     """The last member's origin is unknown, as if its data had diverged later. Otherwise the peer handshake would reject it."""
-    nodes = [node.restore(file) for node, file in zip(launcher.cluster(), snapshots, strict=True)]
+    nodes = [node.restore(file, "--bump-revision=0") for node, file in zip(launcher.cluster(), snapshots, strict=True)]
     (nodes[-1].data / "member/origin").write_bytes(struct.pack("<8sqq", b"NTORIGN1", 0, ~0))
     return nodes
 
@@ -55,13 +60,13 @@ def test_initial_corrupt_check_gate(launcher: Launcher, snapshots: list[Path]) -
     for flags, options in starts:
         assert diverged.start(*flags, **options).exit_status() == 1, (flags, options)
         assert "inconsisten" in diverged.output()
-    diverged.start("--feature-gates=InitialCorruptCheck=false,AllAlpha=true").ready()
+    diverged.start("--feature-gates=InitialCorruptCheck=false,AllAlpha=true", NO_DEFAULT_CHECK).ready()
 
 
 def test_compact_hash_check_gate(launcher: Launcher, snapshots: list[Path]) -> None:
     nodes = diverged_cluster(launcher, snapshots)
     for node in nodes:
-        node.start("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=100ms", STABLE_ELECTIONS)
+        node.start("--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=100ms", NO_DEFAULT_CHECK, STABLE_ELECTIONS)
     for node in nodes:
         node.ready()
     nodes[0].ctl("put", "other", "value")
@@ -160,5 +165,135 @@ def test_peer_rules_without_tls_warn(launcher: Launcher, listener: str) -> None:
 
 
 def test_variable_replaced_by_a_file_warns(launcher: Launcher) -> None:
-    node = launcher.node().start(yaml="max-txn-ops: 500\n", variables={"ETCD_CLIENT_CERT_AUTH": "true"}).ready()
-    assert "ETCD_CLIENT_CERT_AUTH" in node.output()
+    node = launcher.node().start(yaml="max-txn-ops: 500\n", variables={"ETCD_TRUSTED_CA_FILE": "ca.pem"}).ready()
+    assert "ETCD_TRUSTED_CA_FILE" in node.output()
+
+
+# Restrictions that would be ignored
+
+CLIENT_RESTRICTIONS = {"client-cert-auth": "true", "client-crl-file": "a.crl", "client-cert-allowed-hostname": "a", "client-cert-allowed-cn": "a"}
+PEER_RESTRICTIONS = {"peer-client-cert-auth": "true", "peer-crl-file": "a.crl", "peer-cert-allowed-hostname": "a", "peer-cert-allowed-cn": "a"}
+RESTRICTIONS = CLIENT_RESTRICTIONS | PEER_RESTRICTIONS
+ANY_SETTING = "max-txn-ops: 500\n"
+
+
+def assert_objects(node: Node, setting_name: str) -> None:
+    assert node.exit_status() == 1, node.output()
+    assert f"{setting_name} would be ignored" in node.output()
+
+
+def variable(name: str) -> str:
+    return "ETCD_" + name.upper().replace("-", "_")
+
+
+def tls_section(side: str, certificates: Path) -> str:
+    """Further keys may follow."""
+    return (f"{side}-transport-security:\n  cert-file: {certificates}/member.pem\n  key-file: {certificates}/member.key\n"
+            f"  trusted-ca-file: {certificates}/ca.pem\n")
+
+
+def secure_node(launcher: Launcher, certificates: Path) -> Node:
+    node = launcher.node(scheme="https", peer_scheme="https")
+    node.tls = ssl.create_default_context(cafile=certificates / "ca.pem")
+    node.tls.load_cert_chain(certificates / "alice.pem", certificates / "alice.key")
+    return node
+
+
+@pytest.mark.parametrize("source", ["flag", "variable", "file"])
+@pytest.mark.parametrize("name", RESTRICTIONS)
+def test_restriction_without_tls_stops_the_start(launcher: Launcher, source: str, name: str) -> None:
+    flags, options = setting(source, name, RESTRICTIONS[name])
+    assert_objects(launcher.node().start(*flags, **options), f"--{name}")
+
+
+@pytest.mark.parametrize("side", ["client", "peer"])
+def test_security_section_without_tls_stops_the_start(launcher: Launcher, certificates: Path, side: str) -> None:
+    assert_objects(launcher.node().start(yaml=tls_section(side, certificates) + "  client-cert-auth: true\n"), "client-cert-auth")
+
+
+@pytest.mark.parametrize(("listener", "starts"), [("metrics", False), ("client", True), ("client-http", True)])
+def test_restriction_needs_one_client_url_with_tls(launcher: Launcher, certificates: Path, listener: str, starts: bool) -> None:
+    node, secure = launcher.node(), secure_node(launcher, certificates)
+    flag = f"listen-{listener}-urls"
+    node.settings[flag] = ",".join(filter(None, [node.settings.get(flag), secure.url]))
+    node.start(yaml=tls_section("client", certificates) + "  client-cert-auth: true\n")
+    assert eventually(lambda: not node.alive() or secure.request("/health") == 200, TIMEOUT)
+    assert (node.alive(), "would be ignored" in node.output()) == (starts, not starts)
+
+
+@pytest.mark.parametrize("name", RESTRICTIONS)
+def test_restriction_beside_a_file_stops_the_start(launcher: Launcher, certificates: Path, name: str) -> None:
+    node, value = secure_node(launcher, certificates), RESTRICTIONS[name]
+    yaml = tls_section("client", certificates) + tls_section("peer", certificates)
+    assert_objects(node.start(f"--{name}={value}", yaml=yaml), f"--{name}")
+    assert_objects(node.start(variables={variable(name): value}, yaml=yaml), variable(name))
+    misspelled = name.replace("-", "_")
+    assert_objects(node.start(yaml=f"{yaml}{misspelled}: {value}\n"), misspelled)
+
+
+def test_restriction_beside_a_file_must_be_repeated_exactly(launcher: Launcher, certificates: Path) -> None:
+    node = secure_node(launcher, certificates)
+    yaml = "".join(tls_section(side, certificates) + "  client-cert-auth: true\n  allowed-cn: [alice, bob]\n" for side in ("client", "peer"))
+    for flag in ("--client-cert-allowed-cn", "--peer-cert-allowed-cn"):
+        assert_objects(node.start(f"{flag}=alice", yaml=yaml), flag)
+    node.start("--client-cert-auth", "--client-cert-allowed-cn=bob,alice", yaml=yaml,
+               variables={"ETCD_PEER_CLIENT_CERT_AUTH": "1", "ETCD_PEER_CERT_ALLOWED_CN": "alice,bob"}).ready()
+
+
+@pytest.mark.parametrize("side", ["client", "peer"])
+@pytest.mark.parametrize(("yaml", "key"), [
+    ("{side}-transport-security:\n  client_cert_auth: true\n", "client_cert_auth"),
+    ("{side}-transport-security:\n  crl: a.crl\n", "crl"),
+    ("{side}-transport-security:\n  allowed-names: [a]\n", "allowed-names"),
+    ("{side}-transport-security:\n  rules:\n    client-cert-auth: true\n", "rules"),
+    ("{side}_transport_security:\n  client-cert-auth: true\n", "_transport_security"),
+    ("{side}-transport-security:\n  - client-cert-auth: true\n", "-transport-security"),
+    ("{side}-transport-security: client-cert-auth\n", "-transport-security"),
+], ids=["underscores", "text", "list", "mapping", "misspelled section", "section is a list", "section is text"])
+def test_unknown_security_key_stops_the_start(launcher: Launcher, side: str, yaml: str, key: str) -> None:
+    assert_objects(launcher.node().start(yaml=yaml.format(side=side)), key)
+
+
+def test_false_and_empty_restrictions_are_accepted(launcher: Launcher) -> None:
+    off = {name: "false" if value == "true" else "" for name, value in RESTRICTIONS.items()}
+    flags = [f"--{name}={value}" for name, value in off.items()]
+    node = launcher.node().start(*flags).ready()
+    node.stop()
+    keys = "  client-cert-auth: false\n  allowed-cn: []\n  client_cert_auth: no\n  crl:\n  names: ''\n"
+    yaml = f"client-transport-security:\n{keys}peer-transport-security:\n{keys}client_cert_auth: false\nno-such-key: true\n"
+    node.start(*flags, yaml=yaml, variables={variable(name): value for name, value in off.items()}).ready()
+
+
+def test_peer_restriction_counts_only_with_a_peer_port(launcher: Launcher) -> None:
+    node = launcher.node()
+    del node.settings["listen-peer-urls"]
+    with private_network():
+        assert_objects(node.start("--peer-client-cert-auth"), "--peer-client-cert-auth")
+        with socket.create_server(("127.0.0.1", 2380)):
+            node.start("--peer-client-cert-auth").ready()
+
+
+def test_ignored_data_directory_stops_the_start(launcher: Launcher) -> None:
+    node = launcher.node()
+    directory = node.settings.pop("data-dir")
+    assert_objects(node.start(f"--data-dir={directory}", yaml=ANY_SETTING), "--data-dir")
+    assert_objects(node.start(f"--data-dir={directory}", yaml="data-dir: other\n"), "--data-dir")
+    assert_objects(node.start(variables={"ETCD_DATA_DIR": directory}, yaml=ANY_SETTING), "ETCD_DATA_DIR")
+    assert_objects(node.start(yaml=f"data_dir: {directory}\n"), "data_dir")
+    assert not list(launcher.directory.iterdir())
+
+
+def test_data_directory_of_the_file_is_accepted(launcher: Launcher) -> None:
+    node = launcher.node()
+    node.start(f"--data-dir={node.directory}", yaml=ANY_SETTING).ready().write(b"key")
+    node.stop()
+    # A service's unit sets the variable.
+    assert node.start(variables={"ETCD_DATA_DIR": "other"}, yaml=ANY_SETTING).ready().read(b"key") == b"1"
+
+
+# Logs
+
+
+def test_log_file_is_closed_to_other_users(launcher: Launcher) -> None:
+    launcher.node().start("--log-outputs=server.log", wrapper=["sh", "-c", 'umask 0; exec "$@"', "sh"]).ready()
+    assert (launcher.directory / "server.log").stat().st_mode & 0o777 == 0o640

@@ -179,7 +179,7 @@ def starts(report, programs, folder, certificates):
     path = os.path.join(folder, "config.yml")
     port = free_port()
     with open(path, "w", encoding="utf-8") as file:
-        file.write(f"listen-client-urls: http://127.0.0.1:{port},https://127.0.0.1:{port}\nclient-transport-security:\n"
+        file.write(f"data-dir: data\nlisten-client-urls: http://127.0.0.1:{port},https://127.0.0.1:{port}\nclient-transport-security:\n"
                    f"  cert-file: {certificates['server.pem']}\n  key-file: {certificates['server.key']}\n")
     with Started(programs.server, folder, variables={"ETCD_CONFIG_FILE": path}) as server:
         with certificates.connect(port) as secure, socket.create_connection(("127.0.0.1", port), timeout=60) as plain:

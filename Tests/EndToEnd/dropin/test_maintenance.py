@@ -1,11 +1,20 @@
-"""Alarms and automatic compaction, as etcd's applications use them."""
+"""Alarms, automatic compaction and snapshot streams, as etcd's applications use them."""
 
+import base64
+import hashlib
+import json
 import time
 
 import pytest
+from harness import OK
+from harness.grpc import Connection
+from harness.node import Node
 from harness.testbed import wait_for
 from harness.users import Caller
+from harness.web import exchange
 from launcher import FAST_ELECTIONS, Launcher, etcd
+
+from .calls import SCHEMA, start
 
 
 @pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
@@ -61,3 +70,30 @@ def test_periodic_compaction_keeps_the_whole_retention(launcher: Launcher) -> No
 
     wait_for("two compactions", write_and_probe)
     assert min(ages) >= 1
+
+
+def snapshot_by_grpc(node: Node) -> list[tuple[bytes, int]]:
+    with Connection(node.port) as connection:
+        stream = start(connection, "Maintenance.Snapshot")
+        connection.wait([stream])
+    assert stream.code == OK, stream.message
+    parts = [SCHEMA.decode("SnapshotResponse", data) for data in stream.messages]
+    return [(part.get("blob", b""), part.get("remaining_bytes", 0)) for part in parts]
+
+
+def snapshot_by_gateway(node: Node) -> list[tuple[bytes, int]]:
+    with exchange(node.port, "/v3/maintenance/snapshot", "{}") as response:
+        parts = [json.loads(line)["result"] for line in response]
+    return [(base64.b64decode(part.get("blob", "")), int(part.get("remaining_bytes", 0))) for part in parts]
+
+
+@pytest.mark.parametrize("mib", [0, 3])
+def test_snapshot_has_remaining_bytes_until_its_last_data(launcher: Launcher, mib: int) -> None:
+    """Some clients stop at the first 0, and take the next message as the checksum."""
+    node = launcher.node().start().ready()
+    node.fill(mib)
+    for parts in (snapshot_by_grpc(node), snapshot_by_gateway(node)):
+        *data, checksum = (blob for blob, _ in parts)
+        assert [remaining > 0 for _, remaining in parts] == [True] * (len(parts) - 2) + [False, False]
+        assert all(data) and sum(map(len, data)) > mib << 20
+        assert checksum == hashlib.sha256(b"".join(data)).digest()
