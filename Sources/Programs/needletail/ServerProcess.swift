@@ -11,6 +11,7 @@ import NeedletailFrontend
 import NeedletailMember
 import NeedletailServer
 import NeedletailServices
+import NeedletailThreads
 import NeedletailTransport
 
 struct ServerProcess {
@@ -47,7 +48,7 @@ struct ServerProcess {
     let memberSecurity = try MemberSecurity(configuration, logger)
     var replica = configuration.replica
     let isNew = !DataDirectory.isMade(configuration.dataDirectory)
-    if isNew, replica?.awaitUpstream(logger, pause: { ServerProcess.pause(&signals) }) == false { return 0 }
+    if isNew, replica?.awaitUpstream(logger, pause: { ServerProcess.pause(ms: 500, &signals) }) == false { return 0 }
     let group: ReactorGroup
     do throws(ReactorError) {
       group = try ReactorGroup(
@@ -147,7 +148,7 @@ struct ServerProcess {
   /// `Handshake.isSuperseded`. False if a signal has come that stops the server.
   private func awaitFormerPeers(_ signals: inout sigset_t) -> Bool {
     logger.info("listening for two seconds, in case this member has lost its data and its former peers are running")
-    return (0..<4).allSatisfy { _ in ServerProcess.pause(&signals) }
+    return ServerProcess.pause(ms: 2_000, &signals)
   }
 
   /// The quota as etcd reports it: 0 becomes the default, and a negative value is unchanged.
@@ -293,10 +294,14 @@ struct ServerProcess {
     }
   }
 
-  /// Waits for half a second. False if a signal has come that stops the server.
-  private static func pause(_ signals: inout sigset_t) -> Bool {
-    var pause = timespec(tv_sec: 0, tv_nsec: 500_000_000)
-    return ![SIGTERM, SIGINT].contains(sigtimedwait(&signals, nil, &pause))
+  /// False if a signal has come that stops the server. io_uring can interrupt the wait without one.
+  private static func pause(ms: UInt64, _ signals: inout sigset_t) -> Bool {
+    let end_ns = monotonicNanoseconds() + ms * 1_000_000
+    while monotonicNanoseconds() < end_ns {
+      var pause = timespec(tv_sec: 0, tv_nsec: 50_000_000)
+      if [SIGTERM, SIGINT].contains(sigtimedwait(&signals, nil, &pause)) { return false }
+    }
+    return true
   }
 
   private static func name(_ signal: Int32) -> String {
