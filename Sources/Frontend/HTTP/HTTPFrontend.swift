@@ -92,7 +92,10 @@ struct HTTPFrontend: Frontend {
       guard gateway == nil, !isV2 else { return reject(connection, 503, "too many connections\n") }
       responseOptions.keepsAlive = false
     }
-    if let (code, text) = calls.context.http.browsers.rejection(of: .init(head, connection, isV2: isV2)) {
+    // The usual request of a program needs no check, and so no strings.
+    if !head.origin.isEmpty || isV2 || calls.context.http.browsers.hosts != nil,
+      let (code, text) = calls.context.http.browsers.rejection(of: .init(head, connection, isV2: isV2))
+    {
       responseOptions.keepsAlive = false
       return respond(connection, responseOptions, code, text)
     }
