@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.clock import Clock
-from harness.node import Node, check_databases, run
+from harness.node import DEFAULT_PEER_URL, Node, check_databases, run
 from harness.ports import Ports
 from harness.servers import debian_etcd
 
@@ -39,9 +39,11 @@ class Launcher:
         self.directory.mkdir()
 
     def node(self, name: str = "a", scheme: str = "http", peer_scheme: str = "http") -> Node:
-        """A member that is not started. Its output is stored outside `directory`."""
+        """A single member that is not started; one that gets peers comes from `cluster`. Its output is stored outside `directory`."""
         node = Node(self.programs / "needletail", self.root, name, self.ports, scheme=scheme, peer_scheme=peer_scheme)
         node.cwd, node.directory = self.directory, str(self.directory / f"{name}.data")
+        if not self.nodes and peer_scheme == "http":
+            node.peer_url = DEFAULT_PEER_URL
         node.settings["initial-cluster"] = f"{name}={node.peer_url}"
         if self.clock:
             node.variables |= self.clock.variables

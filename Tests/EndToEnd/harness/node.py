@@ -21,6 +21,9 @@ from .waiting import TIMEOUT, eventually, wait_for
 from .web import HOST, NO_RESPONSE, exchange, find_metric
 
 PASSWORD = "password"
+# A new single member that advertises any other URL waits two seconds for former peers. IDs derive from the URL, so a test
+# gives this one to at most one server, which must never get a peer. The server still listens on its own peer port.
+DEFAULT_PEER_URL = "http://localhost:2380"
 
 
 def run(*command: str | Path, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from .node import PASSWORD, Node, Response, check_databases, to_json
+from .node import DEFAULT_PEER_URL, PASSWORD, Node, Response, check_databases, to_json
 from .ports import Ports
 from .waiting import TIMEOUT, wait_for
 from .web import HOST
@@ -73,6 +73,13 @@ class Testbed:
         node = Node(program or self.program, self.folder, f"m{len(self.nodes) + 1}", self.ports, flags)
         node.peer_url = f"http://{HOST}:{node.relay.port}"
         self.nodes.append(node)
+        return node
+
+    def single(self) -> Node:
+        """A single member that is not started, and never gets a peer."""
+        node = self.node()
+        if all(other.peer_url != DEFAULT_PEER_URL for other in self.nodes):
+            node.peer_url = DEFAULT_PEER_URL
         return node
 
     def plan(self, count: int, program: Path | None = None) -> list[Node]:

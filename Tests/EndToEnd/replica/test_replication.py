@@ -298,7 +298,7 @@ def test_cascade(testbed: ReplicaTestbed, etcd: Node) -> None:
 
 def test_first_start_waits_for_the_upstream(testbed: ReplicaTestbed) -> None:
     """An empty upstream is at revision 1, which has no events."""
-    upstream = testbed.node()
+    upstream = testbed.single()
     replica = testbed.plan_replica(upstream.port)
     replica.start()
     replica.wait_for_log("the upstream is unavailable")

@@ -148,7 +148,7 @@ def test_directories_are_not_interchangeable(testbed: ReplicaTestbed, needletail
 def test_invalid_flags(launcher: Launcher, flag: str, message: str) -> None:
     upstream = launcher.node("upstream")
     Path(launcher.directory, "empty").write_text("\n")
-    replica = launcher.replica([upstream]).start(*flag.format(peer=upstream.peer_url).split())
+    replica = launcher.replica([upstream]).start(*flag.format(peer=upstream.settings["listen-peer-urls"]).split())
     assert replica.wait(TIMEOUT) == 1
     assert flag.partition("=")[0] in replica.output() and message in replica.output()
     assert not replica.data.exists()

@@ -222,7 +222,7 @@ class ReplicaTestbed(Testbed):
 
     def upstream(self, kind: str, *flags: str) -> Node:
         """Starts a single member of `etcd` or `needletail`, in which KEY has the value `old`."""
-        [node] = self.plan_upstream(kind, 1)
+        node = self.plan_upstream(kind, 1)[0] if kind == "etcd" else self.single()
         node.flags += flags
         node.start()
         node.write(KEY, b"old")

@@ -57,8 +57,8 @@ def testbed(new_testbed: Callable[[str], Testbed]) -> Iterator[Testbed]:
 
 @pytest.fixture
 def server(testbed: Testbed) -> Node:
-    """A single-member cluster that is not started."""
-    return testbed.node()
+    """A single-member cluster that is not started, and never gets a peer."""
+    return testbed.single()
 
 
 def released_server(version: str) -> Path:

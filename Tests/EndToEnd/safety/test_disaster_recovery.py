@@ -52,7 +52,7 @@ def test_member_restored_from_other_snapshot_exits(testbed: Testbed, tools: Path
     def assert_not_served(node: Node, value: bytes) -> None:
         assert node.call("kv/range", {"key": b"key"}, timeout=0.5).value != value, f"{node} served {value!r}"
 
-    (source,) = testbed.bootstrap(1)
+    source = testbed.single().start()
     for value in ("old", "new"):
         source.write(b"key", value.encode())
         snapshot("save", testbed.folder / value, f"--endpoints=http://{HOST}:{source.port}", "--dial-timeout=60s")
