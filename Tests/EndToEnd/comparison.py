@@ -29,7 +29,7 @@ def snapshots(programs: Programs, folder: str) -> list[str]:
 def restore(programs: Programs, member: Member, founders: str, file: str) -> None:
     subprocess.run(
         [programs.ctl, "snapshot", "restore", file, "--data-dir", member.directory, "--name", member.name,
-         "--initial-cluster", founders, "--initial-advertise-peer-urls", member.peer_url],
+         "--initial-cluster", founders, "--initial-advertise-peer-urls", member.peer_url, "--bump-revision", "0"],
         check=True, capture_output=True, timeout=60)
 
 

@@ -74,7 +74,7 @@ def status(programs, file, form):
 def restored(report, programs, folder, server, file, name):
     """Restores `file`, starts a server on it, and compares it with `server` as it was at the snapshot's revision."""
     directory = os.path.join(folder, name)
-    done = programs.run_ctl(1, "snapshot", "restore", file, "--data-dir", directory)
+    done = programs.run_ctl(1, "snapshot", "restore", file, "--data-dir", directory, "--bump-revision=0")
     report.check(done.returncode == 0, f"{name}: snapshot restore", done.stderr.decode())
     clean, said = programs.check(directory)
     report.check(clean, f"{name}: db check of the restored directory is clean", said)

@@ -268,7 +268,7 @@ def test_released_snapshot(launcher: Launcher, etcd_program: str, name: str, man
     snapshot = released_snapshot(launcher, name)
     compacted = next(line["compacted"] for line in map(json.loads, (RELEASED / manifest).read_text().splitlines()) if "compacted" in line)
     back = back_to_etcd(launcher, snapshot, etcd_program)
-    node = launcher.node().restore(snapshot).start().ready()
+    node = launcher.node().restore(snapshot, "--bump-revision=0").start().ready()
     assert_same(Client(back, user), Client(node, user), compacted)
 
 

@@ -98,7 +98,7 @@ def test_restore(launcher: Launcher, flags: list[str], expected: int) -> None:
     source.ctl("snapshot", "save", str(snapshot))
     assert snapshot_format(snapshot.read_bytes()) == 1
 
-    restored = launcher.node("b").restore(snapshot, *flags).start().ready()
+    restored = launcher.node("b").restore(snapshot, "--bump-revision=0", *flags).start().ready()
     assert store_format(restored) == expected
     assert {at: stored_digest(restored, at) for at in states} == states
     assert history_hash(restored, last) == history_hash(source, last)

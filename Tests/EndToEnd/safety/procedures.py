@@ -9,6 +9,8 @@ from harness.node import run
 from harness.testbed import HOST, TIMEOUT, Node, Testbed, during, initial_cluster, leader_first, wait_for
 
 FORCE = "--force-new-cluster"
+ALLOW_INCOMPLETE = "--allow-incomplete"
+NO_BUMP = "--bump-revision=0"
 
 
 def ctl(testbed: Testbed, *arguments: str | Path) -> str:
@@ -108,19 +110,21 @@ def save_snapshot(testbed: Testbed, node: Node) -> Path:
     return file
 
 
-def restore(testbed: Testbed, file: Path, nodes: Sequence[Node]) -> None:
+def restore(testbed: Testbed, file: Path, nodes: Sequence[Node], *more: str) -> None:
     """Replaces the members' data directories, and leaves the members stopped. The cluster and member IDs repeat."""
     for node in nodes:
         if node.was_started:
             wipe(node)
         flags = [f"--name={node.name}", f"--data-dir={node.directory}", f"--initial-advertise-peer-urls={node.peer_url}"]
-        ctl(testbed, "snapshot", "restore", file, *flags, *node.bootstrap_flags)
+        ctl(testbed, "snapshot", "restore", file, *flags, *node.bootstrap_flags, *more)
 
 
-def back_up(testbed: Testbed, node: Node, name: str = "offline.snapshot") -> tuple[subprocess.CompletedProcess[str], Path]:
+def back_up(
+    testbed: Testbed, node: Node, name: str = "offline.snapshot", flags: Sequence[str] = ()
+) -> tuple[subprocess.CompletedProcess[str], Path]:
     """Runs `db backup` on a stopped member."""
     file = testbed.folder / name
-    return run(testbed.program, "db", "backup", node.directory, file), file
+    return run(testbed.program, "db", "backup", node.directory, file, *flags), file
 
 
 def read_from_snapshot(testbed: Testbed, file: Path, key: bytes) -> bytes | None:

@@ -3,7 +3,7 @@
 import pytest
 from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, Node, Testbed, wait_for
 
-from .procedures import FORCE, back_up, read_from_snapshot
+from .procedures import ALLOW_INCOMPLETE, FORCE, back_up, read_from_snapshot
 
 
 def leader_and_lagging_follower(testbed: Testbed) -> tuple[Node, Node]:
@@ -89,11 +89,13 @@ def test_offline_backup_reports_missing_write(testbed: Testbed) -> None:
     wait_for("the replay", lambda: leader.read_local(b"key"))
     assert leader.stop() == 0
 
-    done, file = back_up(testbed, leader)
+    strict, _ = back_up(testbed, leader)
+    done, file = back_up(testbed, leader, flags=[ALLOW_INCOMPLETE])
     assert done.returncode == 0, done.stderr
     # An election after the last write stores a commit index that covers it.
     if read_from_snapshot(testbed, file, b"key") != b"last":
         assert "It lacks entries" in done.stderr and FORCE in done.stderr, done.stderr
+        assert strict.returncode == 1 and FORCE in strict.stderr, strict.stderr
 
     leader.start(more=[FORCE])
     leader.read(b"key")

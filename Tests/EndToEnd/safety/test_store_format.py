@@ -230,7 +230,7 @@ def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is
     end(node, is_killed)
 
     backup, converted = testbed.folder / "backup", testbed.folder / "converted"
-    for arguments in (("backup", database(node), backup), ("restore", backup, converted)):
+    for arguments in (("backup", database(node), backup, *(["--allow-incomplete"] if is_killed else [])), ("restore", backup, converted)):
         done = run(testbed.program, "db", *arguments)
         assert done.returncode == 0, done.stderr
     assert snapshot_format(backup.read_bytes()) == 1
@@ -248,5 +248,5 @@ def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is
 def test_old_release_opens_a_restore_into_format_1(testbed: Testbed, server: Node, release_since_0_5_0: Path) -> None:
     history, old = History().extend(server.start().ready()), testbed.node(release_since_0_5_0)
     flags = [f"--{name}={old.settings[name]}" for name in ("name", "data-dir", "initial-advertise-peer-urls")]
-    ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), FORMAT_1, *flags)
+    ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), FORMAT_1, "--bump-revision=0", *flags)
     history.check(server, old.start())

@@ -190,7 +190,7 @@ def cluster() -> None:
 
 def restore() -> None:
     peer = f"http://127.0.0.1:{base.PORTS['restored'] + 1}"
-    base.run(f"needletailctl snapshot restore values.snapshot --data-dir restored --name restored --initial-cluster restored={peer} "
+    base.run(f"needletailctl snapshot restore values.snapshot --bump-revision 0 --data-dir restored --name restored --initial-cluster restored={peer} "
              f"--initial-advertise-peer-urls {peer}")
 
 
