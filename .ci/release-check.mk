@@ -167,7 +167,7 @@ soak-replica: ## Simulate SOAK_REPLICA_SEEDS replicas, check a replica's long hi
 
 # The range queue's tests control the server's clock, which the shipping build does not allow.
 soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
-soak-end-to-end: deps-kubernetes build-bench lib ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
+soak-end-to-end: deps-kubernetes build-bench build-released lib ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
 	$(call against-etcd,abuse) --seconds 10
 	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
 	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done

@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import shutil
 import ssl
 import subprocess
 import urllib.parse
@@ -156,6 +157,31 @@ def test_watch_survives_the_leader(launcher: Launcher, store: str) -> None:
         # 409 shows that an earlier attempt took effect.
         wait_for("a write", lambda: api.status("POST", path, {"metadata": {"name": "after"}}) in (201, 409))
         assert [event["object"]["metadata"].get("name") for event in itertools.islice(events, 2)] == ["before", "after"]
+
+
+def test_api_server_recovers_after_a_restore(launcher: Launcher) -> None:
+    """It keeps running, with a watch cache that is ahead of the snapshot."""
+    node, snapshot = launcher.node().start().ready(), launcher.root / "saved"
+    api = start_api(launcher, [node])
+    path = api.namespace("restore") + "/configmaps"
+
+    def cached_names() -> list[str] | None:
+        with api.open("GET", f"{path}?resourceVersion=0") as response:
+            return [item["metadata"]["name"] for item in json.load(response)["items"]] if response.status == 200 else None
+
+    api.create(path, "kept")
+    node.ctl("snapshot", "save", str(snapshot))
+    lost = [api.create(path, f"lost{number:03}") for number in range(200)]
+    wait_for("the watch cache", lambda: len(cached_names() or []) == 1 + len(lost))
+    node.kill()
+    shutil.rmtree(node.data)
+    node.restore(snapshot).start().ready()
+
+    wait_for("the watch cache to drop the lost objects", lambda: cached_names() == ["kept"], pause=0.5)
+    with api.watch(path, f"resourceVersion={version(api.call('GET', path))}") as events:
+        assert version(api.create(path, "after")) > version(lost[-1])
+        assert next(events)["object"]["metadata"]["name"] == "after"
+    assert [item["metadata"]["name"] for item in api.call("GET", path)["items"]] == ["after", "kept"]
 
 
 def etcd_tool(name: str) -> str:

@@ -11,11 +11,13 @@ from harness.steps import kill_at_step
 from harness.testbed import NO_RECONFIG_CHECK, Node, Testbed, copy_directory, during, wait_for
 
 from .conftest import Steps
-from .procedures import FORCE, add_voter, agreed_history, assert_exits_with, restore, save_snapshot, wipe, write_everywhere
+from .procedures import (
+    FORCE, add_voter, agreed_history, assert_exits_with, grow_from_one, restore, save_snapshot, wipe, write_everywhere)
 
 ADVICE = re.compile(r"--initial-cluster|member add|add it again|empty (data )?directory")
 # A joiner that does not know its ID yet exits if no member responds. A service manager restarts it.
 CANNOT_REACH_CLUSTER = "cannot join the cluster"
+AWAITS_PEERS = "listening for two seconds"
 
 
 def assert_never_leads(testbed: Testbed, *nodes: Node) -> None:
@@ -146,6 +148,40 @@ def test_first_member_of_a_grown_cluster_is_told_to_start_as_existing(testbed: T
     wipe(first)
     assert_exited_with_advice(first.start())
     assert "elected leader" not in first.output()
+
+
+def test_wiped_first_member_serves_nothing_before_its_peers_dial(testbed: Testbed) -> None:
+    first, *others = grow_from_one(testbed)
+    first.write(b"kept")
+    wipe(first)
+    first.relay.delay = 0.2
+    began = time.monotonic()
+    first.start()
+    while first.alive() and not (first.read_local(b"kept", timeout=0.1) or first.put(b"stray", timeout=0.1)):
+        time.sleep(0.005)
+    # On a busy machine the peers may be too late.
+    assert not first.alive() or time.monotonic() - began >= 2, "it served at once"
+    assert_exits_with(first, "has never been in a cluster")
+    assert others[0].read(b"kept") == b"1"
+
+
+def test_only_a_new_single_member_with_its_own_peer_url_waits(testbed: Testbed) -> None:
+    node, began = testbed.node(), time.monotonic()
+    node.start().write(b"key")
+    assert time.monotonic() - began >= 2 and AWAITS_PEERS in node.output()
+
+    restored, founders = testbed.plan(1), testbed.plan(2)
+    restore(testbed, save_snapshot(testbed, node), restored)
+    node.kill()
+    for other in [each.start() for each in (node, testbed.single(), *restored, *founders)]:
+        assert AWAITS_PEERS not in other.ready().output()
+
+
+def test_signal_ends_the_wait_for_peers(testbed: Testbed) -> None:
+    node = testbed.node().start()
+    wait_for("the start", lambda: AWAITS_PEERS in node.output() or "ready to serve" in node.output())
+    assert node.stop() == 0
+    node.start().write(b"key")
 
 
 def third_founder(testbed: Testbed) -> tuple[Node, Node]:
