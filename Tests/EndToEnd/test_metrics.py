@@ -188,7 +188,7 @@ def test_labels_are_in_alphabetical_order(testbed: Testbed) -> None:
 
 
 def test_backend_commit_counts_checkpoints(testbed: Testbed) -> None:
-    [node] = testbed.bootstrap(1)
+    node = testbed.single().start().ready()
     syncs, commits = "etcd_disk_backend_commit_duration_seconds_count", "needletail_backend_commit_duration_seconds_count"
     before = scrape(node)
     for _ in range(100):
@@ -227,7 +227,7 @@ def test_health_checks(testbed: Testbed) -> None:
 
 
 def test_file_descriptors(testbed: Testbed) -> None:
-    [node] = testbed.bootstrap(1)
+    node = testbed.single().start().ready()
     limit = re.search(r"Max open files +(\d+)", Path(f"/proc/{node.pid}/limits").read_text())
     assert limit and scrape(node)["os_fd_limit"] == int(limit[1])
     before = scrape(node)["os_fd_used"]
@@ -295,7 +295,7 @@ def test_snapshots_in_flight(testbed: Testbed) -> None:
 
 
 def test_defragmentation_in_flight(testbed: Testbed) -> None:
-    [node] = testbed.bootstrap(1)
+    node = testbed.single().start().ready()
     name = "etcd_disk_defrag_inflight"
     assert scrape(node)[name] == 0
     with ThreadPoolExecutor(1) as pool:
