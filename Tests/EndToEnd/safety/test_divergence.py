@@ -14,7 +14,7 @@ from harness.ports import Ports
 from harness.testbed import Node, Testbed, during, leader_first, wait_for
 
 from .procedures import (
-    ALLOW_INCOMPLETE, FORCE, NO_BUMP, ctl, database, disconnect, endpoint_flags, read_from_snapshot, remove_database, restore,
+    ALLOW_INCOMPLETE, FORCE, NO_BUMP, back_up, ctl, database, disconnect, endpoint_flags, read_from_snapshot, remove_database, restore,
     save_snapshot, transfer_leadership, write_everywhere)
 
 KEY = b"key"
@@ -197,6 +197,16 @@ def test_state_survives_restarts_until_the_database_is_replaced(testbed: Testbed
     wait_until_recorded(odd, as_diverged=False)
     restart_alone(testbed, odd)
     assert odd.retry("kv/range", {"key": KEY, "serializable": True}).value == b"right"
+
+
+def test_offline_backup_of_its_data_needs_the_flag(testbed: Testbed, snapshots: Path) -> None:
+    odd, *_ = diverge(testbed, snapshots)
+    wait_until_recorded(odd, as_diverged=True)
+    assert odd.stop() == 0
+    done, file = back_up(testbed, odd)
+    assert done.returncode == 1 and "differs" in done.stderr and ALLOW_INCOMPLETE in done.stderr and not file.exists(), done.stderr
+    assert back_up(testbed, odd, flags=[ALLOW_INCOMPLETE])[0].returncode == 0
+    assert read_from_snapshot(testbed, file, KEY) == b"wrong"
 
 
 @pytest.mark.parametrize("flag", [NO_CHECK, FORCE])
