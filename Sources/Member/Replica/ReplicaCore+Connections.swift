@@ -36,7 +36,8 @@ extension ReplicaCore {
     if isRetired(id) { close(id) }
   }
 
-  /// Gives up the link. The next endpoint is dialed after a pause. An end that `isOrderly` follows a GOAWAY.
+  /// Gives up the link. The next endpoint is dialed after a pause. An end that `isOrderly` follows a GOAWAY. A link that
+  /// never worked adds nothing to the end of the one before it.
   mutating func disconnect(
     _ why: String, _ level: LogRecord.Level = .warning, _ message: String = "the upstream is unavailable",
     isOrderly: Bool = false
@@ -46,7 +47,7 @@ extension ReplicaCore {
     let isRoutine = level == .warning && link.isNew && link.phase == .connecting
     report(why, at: link.endpoint, isRoutine && !endpoints.isLastAddress(link.endpoint) ? .info : level, message)
     failover.stop(&effects)
-    retireLink(isFailover: false, isOrderly: isOrderly)
+    retireLink(isFailover: false, isOrderly: isOrderly || link.isNew)
     endpoints.failed(after: now_ns - link.dialed_ns, revision: replication.highestRevision, now_ns: now_ns)
   }
 
