@@ -1,5 +1,6 @@
 """The command of `needletailctl lock` and its descendants run only while the lock is held."""
 
+import os
 import pty
 import select
 import signal
@@ -122,6 +123,13 @@ def test_descendants_that_ignore_sigterm_are_killed(node: Node, name: str, how: 
     assert status == (-signal.SIGKILL if how == "SIGKILL" else 1) and b"signal: killed" in errors
 
 
+def test_killing_the_process_group_stops_descendants_that_have_left_it(node: Node, name: str) -> None:
+    with running(["setsid", *lock_command(node, name, sys.executable, "-ISc", FAMILY)]) as holder:
+        read_lines(holder, len(MEMBERS))
+        os.killpg(holder.pid, signal.SIGKILL)
+        assert outcome(holder)[0] == -signal.SIGKILL
+
+
 def test_loss_ends_the_wait_after_sigterm(node: Node, name: str) -> None:
     with family(node, name, "stubborn") as holder:
         holder.terminate()
@@ -229,6 +237,11 @@ def test_command_that_ends_by_itself_may_leave_a_process(node: Node, name: str) 
     with running(lock_command(node, name, "sh", "-c", "exec 3<&0; cat <&3 &")) as holder:
         assert holder.wait(TIMEOUT) == 0
         assert holder.communicate(b"alive", TIMEOUT) == (b"alive", b"")
+
+
+def test_command_that_is_killed_leaves_none(node: Node, name: str) -> None:
+    with running(lock_command(node, name, "sh", "-c", "exec 3<&0; cat <&3 & kill -KILL $$")) as holder:
+        assert outcome(holder)[0] == 128 + signal.SIGKILL
 
 
 @pytest.mark.parametrize("is_ignored", [False, True], ids=["default", "ignored"])

@@ -70,7 +70,10 @@ struct Supervisor: Sendable {
     guard let variables = try? InputFile.readAll(input).split(separator: 0), !variables.isEmpty else { return 1 }
     let failure: ChildProcess.ChildFailure?
     do {
-      failure = wait(for: try ChildProcess.start(program, variables: variables.map(Array.init), deathSignal: SIGKILL))
+      let child = try ChildProcess.start(program, variables: variables.map(Array.init), deathSignal: SIGKILL)
+      // The program stays in needletailctl's process group. Killing that group must not end the supervisor.
+      setpgid(0, 0)
+      failure = wait(for: child)
     } catch {
       failure = error
     }
@@ -78,7 +81,7 @@ struct Supervisor: Sendable {
     return failure?.status ?? 0
   }
 
-  /// A program that ends by itself may leave processes behind. One that is stopped leaves none.
+  /// A program that ends by itself may leave processes behind. One that is stopped or killed leaves none.
   private func wait(for child: pid_t) -> ChildProcess.ChildFailure? {
     var signals = sigset_t()
     for number in [SIGCHLD, Self.lossSignal, Self.stopSignal] { sigaddset(&signals, number) }
@@ -98,7 +101,10 @@ struct Supervisor: Sendable {
         exited = waitpid(-1, &status, WNOHANG)
         if exited == child { childStatus = status }
       } while exited > 0
-      if let childStatus, !isStopping || exited < 0 { return ChildProcess.failure(ofWaitStatus: childStatus) }
+      guard let childStatus else { continue }
+      let wasKilled = childStatus & 0x7f != 0
+      if exited < 0 || !(isStopping || wasKilled) { return ChildProcess.failure(ofWaitStatus: childStatus) }
+      if !isStopping { lostAt = .now }
     }
   }
 
