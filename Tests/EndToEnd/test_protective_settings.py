@@ -227,8 +227,8 @@ def test_restriction_beside_a_file_stops_the_start(launcher: Launcher, certifica
     yaml = tls_section("client", certificates) + tls_section("peer", certificates)
     assert_objects(node.start(f"--{name}={value}", yaml=yaml), f"--{name}")
     assert_objects(node.start(variables={variable(name): value}, yaml=yaml), variable(name))
-    misspelled = name.replace("-", "_")
-    assert_objects(node.start(yaml=f"{yaml}{misspelled}: {value}\n"), misspelled)
+    for misspelled in (name.replace("-", "_"), name.replace("-", ""), variable(name).lower()):
+        assert_objects(node.start(yaml=f"{yaml}{misspelled}: {value}\n"), misspelled)
 
 
 def test_restriction_beside_a_file_must_be_repeated_exactly(launcher: Launcher, certificates: Path) -> None:

@@ -29,7 +29,8 @@ struct ConfigFile: Equatable {
     let isAboutPeers: Bool
   }
 
-  static func withDashes(_ name: String) -> String { String(name.map { $0 == "_" ? "-" : $0 }) }
+  /// What data-dir, data_dir and dataDir have in common.
+  static func letters(_ name: String) -> String { name.lowercased().filter(\.isLetter) }
 
   static let bytesMax = 1 << 20
 
@@ -86,11 +87,11 @@ struct ConfigFile: Equatable {
   /// A section that is misspelled or is no mapping counts as one key, because all of it is ignored.
   private mutating func noteSecurityKeys(in section: String, _ node: YAMLNode) {
     let name = section.lowercased()
-    guard let side = ["client", "peer"].first(where: { Self.withDashes(name) == $0 + "-transport-security" }) else {
+    guard let side = ["client", "peer"].first(where: { Self.letters(name) == $0 + "transportsecurity" }) else {
       return
     }
     var keys = [(path: section, flag: name, node: node)]
-    if case .mapping(let pairs) = node, name == Self.withDashes(name) {
+    if case .mapping(let pairs) = node, name == side + "-transport-security" {
       keys = pairs.map { ("\(section).\($0.name)", Self.flag($0.name.lowercased(), of: side), $0.node) }
     }
     securityKeys += keys.filter { !Self.isOff($0.node) }.map {

@@ -171,13 +171,16 @@ struct FlagValues {
     try checkUnknownKeys(file, path)
   }
 
-  /// Any unknown key of a security section may be a restriction. Elsewhere, only one that has underscores for dashes is.
+  /// Any unknown key of a security section may be a restriction. Elsewhere, only another spelling of a flag is.
   private mutating func checkUnknownKeys(_ file: ConfigFile, _ path: String) throws(FlagError) {
     for key in file.securityKeys where table.flag(key.flag) == nil {
       try object(isAboutPeers: key.isAboutPeers, "\(path): the unknown key \(key.path)", "correct or remove it")
     }
     for setting in file.settings where table.flag(setting.name) == nil {
-      guard let flag = table.flag(ConfigFile.withDashes(setting.name)) else { continue }
+      let letters = ConfigFile.letters(setting.name)
+      guard
+        let flag = table.flags.first(where: { [$0.name, "etcd" + $0.name].map(ConfigFile.letters).contains(letters) })
+      else { continue }
       let source = "\(path): the unknown key \(setting.name)"
       try checkIgnored(flag, ConfigFile.switchText(setting.value), source, "spell it \(flag.name)")
     }
