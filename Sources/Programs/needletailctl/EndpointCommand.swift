@@ -80,6 +80,10 @@ enum EndpointCommand {
       throw .message("the data differs between \(group.map(\.endpoint).joined(separator: ", ")) at the same revision")
     }
     if let failure { throw .client(failure) }
+    guard comparable.count > Set(rows.map(\.response.header.clusterID)).count else { return }
+    StandardError.write(
+      "Not all hashes are comparable, because the members' revisions or compacted revisions differ. If clients write, "
+        + "give all a revision with --rev. Otherwise a member lags, or its data differs\n")
   }
 
   static func health(_ line: ParsedLine) throws(Failure) {

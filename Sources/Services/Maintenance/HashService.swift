@@ -53,11 +53,13 @@ package final class HashService: Service {
       guard call.job.isConfirmed else { return repeatWhenCurrent(call) }
       revision = 0
     }
+    // A peer that lacks a compaction may lack more, so it gets this member's revisions without a hash.
+    let isCompacted = isForPeer && revision.map { $0 > 0 && $0 < view.word(StoreWord.compactedRevision) } == true
     let deadline_ns = isForPeer ? monotonicNanoseconds() + Self.comparisonLimit_ns : .max
     let goesOn = { [calls] in calls.goesOn() && monotonicNanoseconds() < deadline_ns }
     func hash(_ view: SnapshotView) throws(MVCCError) -> StoreHash? {
       guard let revision else { return try store.hashAll(view, goesOn: goesOn) }
-      return try store.hashKV(view, revision: revision, goesOn: goesOn)
+      return isCompacted ? try store.progress(view) : try store.hashKV(view, revision: revision, goesOn: goesOn)
     }
     do throws(MVCCError) {
       found = isForPeer ? try view.withoutEvicting(hash) : try hash(view)

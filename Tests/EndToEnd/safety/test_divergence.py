@@ -159,6 +159,18 @@ def test_other_differences_are_found_without_a_write(testbed: Testbed, snapshots
     assert_serve(healthy)
 
 
+def test_missed_write_is_found_behind_a_compaction(testbed: Testbed, snapshots: Path) -> None:
+    """The member that lacks the revision cannot compact it, and the others can no longer hash its own."""
+    odd, *healthy = nodes = plan(testbed, snapshots, "short", "right", "right")
+    testbed.start(nodes, NO_CHECK)
+    healthy[0].retry("kv/compaction", {"revision": 3})
+    write_everywhere(nodes, b"applied")
+    healthy[0].retry("kv/compaction", {"revision": 4})
+    odd.kill()
+    odd.start()
+    wait_until_diverged(odd)
+
+
 def test_it_supplies_no_snapshot(testbed: Testbed, snapshots: Path) -> None:
     odd, damaged, intact = diverge(testbed, snapshots)
     write_everywhere([damaged, intact], b"before")
