@@ -113,7 +113,7 @@ def test_joiner_compares_peer_urls_by_address(launcher: Launcher, network: Netwo
 @pytest.mark.parametrize(("address", "port_offset"), [("127.0.0.3", 0), ("127.0.0.1", 1)], ids=["address", "port"])
 def test_guard_different_peer_urls_are_rejected(launcher: Launcher, network: Network, address: str, port_offset: int) -> None:
     network.add_host("m.svc.test", address)
-    node = launcher.node()
+    (node,) = launcher.cluster("a")
     start(network, node, f"--initial-cluster=a=http://m.svc.test:{node.peer_port + port_offset}")
     assert node.wait(60) == 1
     assert "--initial-advertise-peer-urls" in node.output()
