@@ -85,7 +85,8 @@ extension RecoveryError: CustomStringConvertible {
     case .logOfAnother(let log, let owner, let exists):
       "the write-ahead log in \(log) belongs to the data directory \(owner)"
         + (exists
-          ? ", and a copy must not write to it. To copy a member's data, save and restore a snapshot"
+          ? ", and a copy must not write to it. To copy a member's data, save and restore a snapshot. If that directory is "
+            + "the copy, remove it, and start this one once with --wal-dir \(log)"
           : ". If you have moved that directory here, start the server once with --wal-dir \(log)")
     case .directoryNotEmpty(let path): "\(path) exists and is not empty: restore to another directory"
     case .nothingToJoin(let path):

@@ -57,10 +57,7 @@ package final class AtomicFile {
     var (hop, bytes) = (path, [CChar](repeating: 0, count: Int(PATH_MAX) + 1))
     for _ in 0..<40 {
       let parent = parentDirectory(of: hop)
-      let resolved = bytes.withUnsafeMutableBufferPointer {
-        realpath(parent, $0.baseAddress).map { String(cString: $0) }
-      }
-      if (resolved ?? parent).hasPrefix("/proc/") { return true }
+      if (resolvedPath(parent) ?? parent).hasPrefix("/proc/") { return true }
       let count = readlink(hop, &bytes, Int(PATH_MAX))
       guard count > 0 else { break }
       let target = bytes[..<count].withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
@@ -82,6 +79,12 @@ package final class AtomicFile {
 
   package func write(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
     try Self.write(bytes, to: descriptor, named: temporaryPath, calls)
+  }
+
+  /// Why a snapshot cannot go to standard output. Ask before opening a file, which would take a closed one's place.
+  package static var objectionToStandardOutput: String? {
+    guard fcntl(STDOUT_FILENO, F_GETFD) < 0 || isatty(STDOUT_FILENO) == 1 else { return nil }
+    return "standard output is a terminal or is closed: redirect it, or name a file"
   }
 
   /// For a snapshot that a command sends to `-` instead of a file.

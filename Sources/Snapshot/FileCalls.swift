@@ -26,3 +26,9 @@ package struct FileCalls {
 package func parentDirectory(of path: String) -> String {
   path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
 }
+
+/// The absolute path without symbolic links. Nil if it does not exist, with `errno` set.
+package func resolvedPath(_ path: String) -> String? {
+  var bytes = [CChar](repeating: 0, count: Int(PATH_MAX))
+  return bytes.withUnsafeMutableBufferPointer { realpath(path, $0.baseAddress).map { String(cString: $0) } }
+}

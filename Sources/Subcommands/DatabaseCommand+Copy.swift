@@ -52,9 +52,7 @@ extension DatabaseCommand {
     init(_ argument: String) throws(Failure) {
       path = argument == "-" ? nil : argument
       guard path == nil else { return }
-      guard isatty(STDOUT_FILENO) == 0 else {
-        throw .usage("standard output is a terminal: redirect it, or name a file")
-      }
+      if let objection = AtomicFile.objectionToStandardOutput { throw .usage(objection) }
       // The signal would leave the temporary database of --skip-damaged behind.
       signal(SIGPIPE, SIG_IGN)
     }

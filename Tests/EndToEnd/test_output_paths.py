@@ -92,6 +92,12 @@ def test_closed_pipe_is_a_failure(commands: Commands, work: Path, name: str) -> 
     assert not entries(work)
 
 
+@pytest.mark.parametrize("name", STREAMING)
+def test_closed_descriptor_is_a_failure(commands: Commands, work: Path, name: str) -> None:
+    done = run(["sh", "-c", '"$@" >&-', "sh", *commands[name]], "-", work)
+    assert done.returncode != 0 and b"is closed" in done.stderr and not entries(work)
+
+
 @pytest.mark.parametrize("name", SEEKING)
 def test_dash_is_rejected_where_a_file_is_needed(commands: Commands, work: Path, name: str) -> None:
     done = run(commands[name], "-", work)

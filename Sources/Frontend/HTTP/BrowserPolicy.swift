@@ -50,7 +50,10 @@ package struct BrowserPolicy: Sendable {
     if request.isFromAnotherOrigin { return (403, "the request's origin is not listed in --cors\n") }
     let mayBeRebound = !request.isSecure && (!request.origin.isEmpty || request.isV2OnLoopback)
     guard mayBeRebound, hosts == nil, !isOwn(request.name) else { return nil }
-    return (403, "the request's host is not a name of this server: list it in --host-whitelist\n")
+    return (
+      403,
+      "the request's host is not a name of this server: list it in --host-whitelist, with all other names and addresses in use\n"
+    )
   }
 
   /// Only a request of HTTP/1.0 has no name, and no browser sends one.

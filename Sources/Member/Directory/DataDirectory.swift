@@ -45,7 +45,12 @@ package final class DataDirectory: MemberDirectory {
       if isReplica { return }
       if let log { try DataDirectory.makeDirectory(log) }
       logOwner = try LogOwner(of: log ?? logPath, for: path, hasNamed: log != nil)
-      if let log { try DataDirectory.place(log: logPath, in: log) }
+      // Without this check, the advice to move the WAL would be about that of another directory.
+      if let log, !DataDirectory.holdsLog(log) { _ = try LogOwner(of: logPath, for: path, hasNamed: true) }
+      if let log {
+        if DataDirectory.holdsLog(log), !hasLog { unlink(logPath) }
+        try DataDirectory.place(log: logPath, in: log)
+      }
       try DataDirectory.makeDirectory(logPath)
       logLock = try DataDirectory.takeLock(logPath, O_RDONLY | O_DIRECTORY, of: logPath)
     } catch {
@@ -54,6 +59,12 @@ package final class DataDirectory: MemberDirectory {
       lock = -1
       throw error
     }
+  }
+
+  /// False if member/wal is a link that leads to no WAL any more, or to that of another directory.
+  private var hasLog: Bool {
+    do { _ = try LogOwner(of: logPath, for: path, hasNamed: true) } catch .logOfAnother { return false } catch {}
+    return DataDirectory.holdsLog(logPath)
   }
 
   package func close() {
@@ -95,17 +106,11 @@ package final class DataDirectory: MemberDirectory {
   /// Throws if a WAL already exists elsewhere.
   static func place(log link: String, in directory: String) throws(RecoveryError) {
     try makeDirectory(directory)
-    guard let resolved = realpath(directory, nil) else {
-      throw .system(operation: "find", path: directory, code: errno)
-    }
-    defer { free(resolved) }
-    if let there = realpath(link, nil) {
-      defer { free(there) }
-      if strcmp(there, resolved) == 0 { return }
+    guard let resolved = resolvedPath(directory) else { throw .system(operation: "find", path: directory, code: errno) }
+    if let there = resolvedPath(link) {
+      if there == resolved { return }
       // This fails unless the old directory is empty.
-      guard rmdir(link) == 0 else {
-        throw .logElsewhere(log: String(cString: there), wanted: String(cString: resolved))
-      }
+      guard rmdir(link) == 0 else { throw .logElsewhere(log: there, wanted: resolved) }
     }
     guard symlink(resolved, link) == 0 else { throw .system(operation: "link", path: link, code: errno) }
     try syncDirectory(parent(of: link))

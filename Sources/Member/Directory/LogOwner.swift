@@ -2,6 +2,7 @@
 //
 // A copy of that directory has the same link to the WAL and the same IDs, so nothing else distinguishes the two.
 import Glibc
+import NeedletailSnapshot
 
 struct LogOwner {
   /// Both paths are resolved.
@@ -13,12 +14,12 @@ struct LogOwner {
   /// Nil if the WAL is missing, or is the directory's own member/wal. Throws if it belongs to another data directory.
   /// If the operator `hasNamed` the WAL, a directory may take it over from one that no longer links to it.
   init?(of log: String, for path: String, hasNamed: Bool) throws(RecoveryError) {
-    guard let directory = Self.resolved(path), let log = Self.resolved(log),
-      log != Self.resolved(path + "/member").map({ $0 + "/wal" })
+    guard let directory = resolvedPath(path), let log = resolvedPath(log),
+      log != resolvedPath(path + "/member").map({ $0 + "/wal" })
     else { return nil }
     (self.directory, self.log, recorded) = (directory, log, try Self.read(log + "/owner"))
-    guard let recorded, Self.resolved(recorded) != directory else { return }
-    let link = Self.resolved(recorded + "/member/wal")
+    guard let recorded, resolvedPath(recorded) != directory else { return }
+    let link = resolvedPath(recorded + "/member/wal")
     let exists = link.map { $0 == log } ?? (errno != ENOENT && errno != ENOTDIR)
     guard hasNamed, !exists else { throw .logOfAnother(log: log, owner: recorded, exists: exists) }
   }
@@ -27,11 +28,6 @@ struct LogOwner {
   func record() throws(RecoveryError) {
     guard recorded != directory else { return }
     do { try DataDirectory.replace("owner", in: log, with: Array(directory.utf8)) } catch .system(_, _, ENOSPC) {}
-  }
-
-  private static func resolved(_ path: String) -> String? {
-    var bytes = [CChar](repeating: 0, count: Int(PATH_MAX))
-    return bytes.withUnsafeMutableBufferPointer { realpath(path, $0.baseAddress).map { String(cString: $0) } }
   }
 
   private static func read(_ file: String) throws(RecoveryError) -> String? {

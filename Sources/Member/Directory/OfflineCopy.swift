@@ -1,13 +1,19 @@
 // Which acknowledged writes a copy of a stopped member's database may lack. The database ends at its last checkpoint.
 import NeedletailBackend
+import NeedletailSnapshot
 import NeedletailWAL
 
 package struct OfflineCopy {
   private let member: String
   private let file: IdentityFile
 
-  /// Nil unless `database` is the file member/db or member/db.damaged of a data directory.
+  /// Nil unless `database` is the file member/db or member/db.damaged of a data directory, or a link to it.
   package init?(of database: String) {
+    guard let copy = Self(at: database) ?? resolvedPath(database).flatMap(Self.init(at:)) else { return nil }
+    self = copy
+  }
+
+  private init?(at database: String) {
     let member = DataDirectory.parent(of: database)
     guard let name = database.split(separator: "/").last, name == "db" || name == "db.damaged",
       let file = try? IdentityFile.load(member)
@@ -38,9 +44,12 @@ package struct OfflineCopy {
       ?? ((try? TermFile(device))?.hasHadPeers == true)
   }
 
-  /// What a copy that ends with entry `applied` lacks of this member's own log, and the remedy. Nil if it lacks nothing.
+  /// What a copy that ends with entry `applied` is known to lack, and the remedy. Nil if there is nothing.
   /// The entries cannot simply be applied, because some may never have been committed.
   package func shortfall(applied: UInt64) -> String? {
+    guard HistoryFile(memberDirectory: member).load()?.isDiverged != true else {
+      return "this member's data differs from that of a quorum. Back up another member."
+    }
     let start = "the copy ends with log entry \(applied)."
     let last: UInt64
     do { last = try lastWrite(on: device) } catch {

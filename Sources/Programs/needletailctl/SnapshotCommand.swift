@@ -50,9 +50,7 @@ enum SnapshotCommand {
       throw .arguments("snapshot must be requested to one selected node, not multiple \(options.endpoints)")
     }
     if path == "-" {
-      guard isatty(STDOUT_FILENO) == 0 else {
-        throw .arguments("standard output is a terminal: redirect it, or name a file")
-      }
+      if let objection = AtomicFile.objectionToStandardOutput { throw .arguments(objection) }
     } else {
       // The server would keep the snapshot of a failed download for a minute.
       do { try AtomicFile.checkDestination(path) } catch {

@@ -66,7 +66,7 @@ extension Command {
     if options.revisionBump > 0 {
       StandardError.write(
         "The revision includes a bump of \(options.revisionBump), and earlier revisions are compacted. Another restore of "
-          + "this file would use the same revisions again: if clients have seen them, give it a larger --bump-revision "
+          + "this or an older file would use the same revisions again: if clients have seen them, give it a larger --bump-revision "
           + "and --mark-compacted\n")
     }
     if (try? UserTable.read(directory: directory))?.isEnabled == true {
@@ -121,7 +121,7 @@ extension Command {
       if line.bytes(.markCompacted) == nil { return options }
     }
     guard line.isOn(.markCompacted) == (options.revisionBump > 0) else {
-      throw .arguments("--mark-compacted required if --bump-revision > 0")
+      throw .arguments("--mark-compacted required if --bump-revision > 0, and only then")
     }
     return options
   }

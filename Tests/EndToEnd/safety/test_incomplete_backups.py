@@ -42,7 +42,9 @@ def crash_after_write(node: Node) -> None:
 def test_backup_after_a_crash_fails_until_the_log_is_applied(testbed: Testbed, server: Node, file: Path) -> None:
     crash_after_write(server)
     assert_refused(back_up(testbed, server)[0], file)
-    assert_refused(run(testbed.program, "db", "backup", server.data / "member/db", file), file)
+    (link := testbed.folder / "link").symlink_to(server.data / "member/db")
+    for database in (server.data / "member/db", link):
+        assert_refused(run(testbed.program, "db", "backup", database, file), file)
     piped = subprocess.run([testbed.program, "db", "backup", server.data, "-"], capture_output=True, timeout=60)
     assert (piped.returncode, piped.stdout) == (1, b"")
 

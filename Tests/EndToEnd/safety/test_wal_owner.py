@@ -1,5 +1,6 @@
 """A separate WAL belongs to one data directory. A copy of that directory has the same link to it, and must not use it."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -53,6 +54,19 @@ def test_moved_directory_names_its_wal_once(testbed: Testbed, server: Node, wal:
         assert server.start(*flags).read(b"key") == b"1"
         server.kill()
     assert_rejected(copy_of(testbed, server))
+
+
+@pytest.mark.parametrize("original", ["kept", "removed"])
+def test_copy_can_name_a_copy_of_the_wal(testbed: Testbed, server: Node, wal: Path, original: str) -> None:
+    copy = copy_of(testbed, server)
+    copy_directory(wal, testbed.folder / "other-wal")
+    if original == "removed":
+        shutil.rmtree(wal)
+    copy.start(f"--wal-dir={testbed.folder / 'other-wal'}").write(b"key", b"2")
+    copy.kill()
+    assert copy.start().read(b"key") == b"2"
+    if original == "kept":
+        assert server.start().read(b"key") == b"1"
 
 
 def test_owner_is_a_resolved_path(testbed: Testbed, server: Node, wal: Path) -> None:
