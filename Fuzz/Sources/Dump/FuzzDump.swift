@@ -97,10 +97,17 @@ private func hasValidIntegers(_ entries: [DatabaseKind.Entry], _ kind: DatabaseK
   return !kind.hasIntegerValues || groups.values.allSatisfy { group in areIntegers(group.map { $0.value }) }
 }
 
-/// Returns the error for which the dump was rejected, and throws any other.
-private func load(_ text: [UInt8], into database: Database) throws -> DumpError? {
+/// Returns the error for which the dump was rejected, and throws any other. Like a user, it repeats an import that has
+/// failed because of a possible loss, with --allow-incomplete.
+private func load(_ text: [UInt8], into database: Database, acceptsLoss: Bool = false) throws -> DumpError? {
+  let before = try database.allContents()
   var job = DumpImport(reader(text, .max)) { _ in }
-  do { try job.run(into: database) } catch let error as DumpError { return error }
+  do { try job.run(into: database, acceptsLoss: acceptsLoss) } catch let error as DumpError {
+    let after = try database.allContents()
+    precondition(after == before, "a failed import has changed the contents")
+    return acceptsLoss || job.losses.isEmpty ? error : try load(text, into: database, acceptsLoss: true)
+  }
+  precondition(acceptsLoss || job.losses.isEmpty, "a loss was accepted by default")
   return nil
 }
 
