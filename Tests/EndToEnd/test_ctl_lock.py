@@ -76,7 +76,8 @@ def running(command: list[str], stdin: int = subprocess.PIPE) -> Iterator[Holder
 
 @contextmanager
 def family(node: Node, name: str, *words: str, ttl: int = 600, port: int = 0) -> Iterator[Holder]:
-    with running(lock_command(node, name, sys.executable, "-ISc", FAMILY, *words, ttl=ttl, port=port)) as holder:
+    """The holder has a session of its own, as under cron or systemd, however the tests were started."""
+    with running(["setsid", *lock_command(node, name, sys.executable, "-ISc", FAMILY, *words, ttl=ttl, port=port)]) as holder:
         assert sorted(read_lines(holder, len(MEMBERS))) == MEMBERS
         yield holder
 
@@ -124,8 +125,7 @@ def test_descendants_that_ignore_sigterm_are_killed(node: Node, name: str, how: 
 
 
 def test_killing_the_process_group_stops_descendants_that_have_left_it(node: Node, name: str) -> None:
-    with running(["setsid", *lock_command(node, name, sys.executable, "-ISc", FAMILY)]) as holder:
-        read_lines(holder, len(MEMBERS))
+    with family(node, name) as holder:
         os.killpg(holder.pid, signal.SIGKILL)
         assert outcome(holder)[0] == -signal.SIGKILL
 

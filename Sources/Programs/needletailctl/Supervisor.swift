@@ -71,8 +71,9 @@ struct Supervisor: Sendable {
     let failure: ChildProcess.ChildFailure?
     do {
       let child = try ChildProcess.start(program, variables: variables.map(Array.init), deathSignal: SIGKILL)
-      // The program stays in needletailctl's process group. Killing that group must not end the supervisor.
-      setpgid(0, 0)
+      // The program stays in needletailctl's process group. Killing that group must not end the supervisor. Another
+      // group of the same session would not do: the program's exit could then orphan its group, which would get SIGHUP.
+      setsid()
       failure = wait(for: child)
     } catch {
       failure = error
