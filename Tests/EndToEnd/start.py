@@ -200,8 +200,10 @@ def run(report, programs, folder, options, rng):
         with open(os.path.join(server.folder, "lines.log")) as lines:
             text = lines.read()
         records = [json.loads(line) for line in text.splitlines()]
-        report.check(text == server.log() and {"level", "ts", "msg"} <= set(records[0]) and any(one["msg"] == LINES[2] for one in records),
-                     "JSON lines go to both outputs", text[:500])
+        # The lines of two threads may reach the outputs in different orders.
+        same = sorted(text.splitlines()) == sorted(server.log().splitlines())
+        report.check(same and {"level", "ts", "msg"} <= set(records[0]) and any(one["msg"] == LINES[2] for one in records),
+                     "JSON lines go to both outputs", set(text.splitlines()) ^ set(server.log().splitlines()) or text[:500])
 
     port = free_port()
     path = os.path.join(folder, "config.yml")
