@@ -156,6 +156,7 @@ static PyObject *delete_method(Cursor *cursor, FASTCALL_PARAMETERS) {
     return NULL;
   if (!cursor->positioned) return Py_NewRef(Py_False);
   if (!cursor_enter_tree(cursor, &tree)) return NULL;
+  pages_before_edit(cursor->txn);
   if (cursor->pairs) return duplicates_delete_current(cursor, tree, all_values) ? Py_NewRef(Py_True) : NULL;
   int code = cursor->flags & HIDES_NAMES ? names_delete(cursor->txn, entry.key) : nt_cursor_delete(cursor->handle);
   if (!edited(cursor->txn, code) || !gaps_open(cursor->txn, tree, entry.key, cursor)) return NULL;

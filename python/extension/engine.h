@@ -73,7 +73,7 @@ typedef struct {
 
 /* The state of the module. Each interpreter has its own, which is never freed. */
 typedef struct {
-  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *local_store, *key_value;
+  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *page_count, *local_store, *key_value;
 } Types;
 
 /* One result of nt_open. The environment, its write transaction and each sync hold a reference. Read transactions need
@@ -83,6 +83,7 @@ typedef struct {
   unsigned long id; /* unique in this process and its ancestors; never 0 */
   int references;
   bool shared;
+  bool has_trees; /* see names_separate_default; only the writer uses it */
   FileID file;
   uint32_t page_size;
   int64_t next_measurement; /* see environment_follow_growth */
@@ -110,10 +111,12 @@ typedef struct {
   const Types *types;
   PyObject *file; /* bytes: the absolute path; NULL before __init__ */
   bool readonly, immutable, durable, warms, closed, exceeds_memory;
+  bool separates_default; /* under `run`: see names.c */
   uint64_t txn_memory; /* for nt_txn_set_memory; 0 means the default */
   bool has_opened; /* only the first open creates the file */
   const Attachment *inherited; /* an ancestor's, until this process has opened its file; never freed */
   ProcessState process;
+  Link page_counts; /* of ended transactions: see pages.c */
   Link link;
 } Environment;
 
@@ -163,6 +166,7 @@ typedef struct {
   Py_ssize_t views;
   Link link; /* in env->process.transactions while active; then in view.c's list while views exist */
   Link cursors;
+  Link page_counts; /* see pages.c */
   PyObject *weak_references;
 } Transaction;
 
@@ -194,7 +198,8 @@ typedef struct {
 extern unsigned long process_generation;
 /* All environments of the process. */
 extern Link environments;
-extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec, view_spec;
+extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec, view_spec,
+    page_count_spec;
 
 /* The types of the interpreter that owns type, which is one of them or a subclass. */
 const Types *types_of(PyTypeObject *type);
@@ -415,8 +420,16 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
 bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count);
 
-/* names.c. The functions that return int are for a database with HIDES_NAMES. They return the library's code, and need
- * no GIL. */
+/* names.c. The functions that return int return the library's code, and need no GIL. */
+
+/* Whether db is the main database under the name `default`. */
+bool names_is_alias(const Database *db);
+/* Returns NT_NOT_FOUND if the file gives that name to a database of its own. */
+int names_check_alias(nt_txn *txn);
+/* Makes the file do so if it has no trees yet. txn is a write transaction that has just begun. */
+int names_separate_default(nt_txn *txn, Attachment *attachment);
+
+/* The other functions that return int are for a database with HIDES_NAMES. */
 
 /* Returns NT_NOT_FOUND for an entry that lists a database. */
 int names_filter(Transaction *txn, nt_bytes key, nt_bytes value);
@@ -428,6 +441,22 @@ int names_delete(Transaction *txn, nt_bytes key);
 int names_discount(Transaction *txn, uint64_t *entries);
 /* Deletes the record of a dropped database, unless the program has put a value of its own in that place. */
 bool names_unlist(Transaction *txn, const Database *db);
+
+/* pages.c. These functions run no Python code, and keep the GIL. */
+
+/* db may be NULL. */
+PyObject *page_count_new(Transaction *txn, const Database *db, uint64_t entries);
+/* Empties the list. Counts in handle what is cheap enough, unless that is NULL. */
+COLD void pages_settle(Link *list, nt_txn *handle);
+static inline void pages_before_edit(Transaction *txn) {
+  if (!link_is_empty(&txn->page_counts) && txn->write) pages_settle(&txn->page_counts, txn->handle);
+  if (!link_is_empty(&txn->env->page_counts) && txn->write) pages_settle(&txn->env->page_counts, txn->handle);
+}
+/* txn must have page counts. */
+COLD void pages_before_abort(Transaction *txn);
+/* Passes the page counts of txn to its environment. */
+void pages_hand_over(Transaction *txn);
+void pages_before_close(Environment *env);
 
 /* readers.c */
 

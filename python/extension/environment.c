@@ -10,16 +10,17 @@ static PyObject *environment_new(PyTypeObject *type, PyObject *Py_UNUSED(args), 
   if (!env) return NULL;
   env->types = types_of(type);
   process_state_init(&env->process);
+  link_init(&env->page_counts);
   link_insert(&environments, &env->link);
   return (PyObject *)env;
 }
 
 static PyObject *environment_configure(Environment *env, PyObject *args) {
   PyObject *file;
-  int readonly, immutable, durable, warms;
+  int readonly, immutable, durable, warms, separates_default;
   long long txn_memory;
-  if (!PyArg_ParseTuple(args, "O&ppppL", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable, &warms,
-                        &txn_memory))
+  if (!PyArg_ParseTuple(args, "O&pppppL", PyUnicode_FSConverter, &file, &readonly, &immutable, &durable, &warms,
+                        &separates_default, &txn_memory))
     return NULL;
   if (env->file) {
     Py_DECREF(file);
@@ -30,6 +31,7 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
   env->immutable = immutable;
   env->durable = durable;
   env->warms = warms;
+  env->separates_default = separates_default;
   env->txn_memory = (uint64_t)txn_memory;
   Py_RETURN_NONE;
 }
@@ -37,6 +39,7 @@ static PyObject *environment_configure(Environment *env, PyObject *args) {
 static void environment_dealloc(Environment *env) {
   environment_adopt(env);
   link_remove(&env->link);
+  pages_settle(&env->page_counts, NULL);
   environment_detach(env);
   Py_XDECREF(env->file);
   free_object(env);
@@ -63,6 +66,7 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
     if (txn && !txn->busy) transaction_abort(txn, TRANSACTION_ENDED_BY_CLOSE);
     else if (!yield_to_threads()) Py_RETURN_NONE;
   }
+  pages_before_close(env);
   if (!env->process.attachment) {
     environment_detach(env);
     Py_RETURN_NONE;

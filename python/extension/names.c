@@ -1,17 +1,40 @@
 /* The records that list the named databases in the main one, and how the database `default` hides them.
  *
- * Under `run`, a named database is also a key of the main tree. In LMDB `default` is a database like any other, but here
- * it is that same tree. So its calls treat a record as absent. A row of its own may take a record's place. */
+ * Under `run`, a named database is also a key of the main tree. In LMDB `default` is a database like any other, and so
+ * it is in a file with the tree separate_default. In other files it is the main tree, and programs may have stored rows
+ * there. So its calls treat a record as absent. A row of its own may take a record's place. */
 #include "engine.h"
 
 /* DATABASE_RECORD of _trees.py. */
 static const unsigned char record_bytes[48] = {[40 ... 47] = 0xFF};
 static const nt_bytes record = {record_bytes, sizeof record_bytes};
+/* MAIN_TREE and SEPARATE_DEFAULT of _trees.py. */
+static const nt_bytes main_tree = {"default", 7}, separate_default = {"default\0separate", 16};
+
+bool names_is_alias(const Database *db) { return db->name && are_equal(object_bytes(db->name), main_tree); }
+
+int names_check_alias(nt_txn *txn) {
+  nt_tree *tree;
+  int code = nt_tree_open_bytes(txn, separate_default, 0, &tree);
+  return code == NT_OK ? NT_NOT_FOUND : code == NT_NOT_FOUND ? NT_OK : code;
+}
+
+/* As part of the program's first commit, this needs no sync of its own, and no crash or other writer can come between. */
+int names_separate_default(nt_txn *txn, Attachment *attachment) {
+  const nt_bytes *trees;
+  size_t count;
+  nt_tree *tree;
+  if (attachment->has_trees) return NT_OK;
+  int code = nt_tree_names_bytes(txn, &trees, &count);
+  if (code != NT_OK) return code;
+  attachment->has_trees = count > 0;
+  return count > 0 ? NT_OK : nt_tree_open_bytes(txn, separate_default, NT_CREATE, &tree);
+}
 
 /* Returns NT_OK or NT_NOT_FOUND, unless the library fails. */
 static int find_database(Transaction *txn, nt_bytes name) {
   unsigned marks;
-  if (memchr(name.data, 0, name.size) || are_equal(name, (nt_bytes){"default", 7})) return NT_NOT_FOUND;
+  if (memchr(name.data, 0, name.size) || are_equal(name, main_tree)) return NT_NOT_FOUND;
   int code = tree_find_marks(txn->handle, name, &marks);
   return code == NT_INVALID || (code == NT_OK && !marks) ? NT_NOT_FOUND : code;
 }

@@ -92,6 +92,7 @@ HOT APART static int put_with_flags(Transaction *txn, Database *db, nt_tree *tre
 
 int record_store(Transaction *txn, Database *db, nt_tree *tree, nt_bytes *key, const Py_buffer *value, uint32_t flags,
                  Pair *pair) {
+  pages_before_edit(txn);
   int code = is_plain(db) ? put_stored(txn, tree, *key, buffer_bytes(value), flags)
                           : put_with_flags(txn, db, tree, key, buffer_bytes(value), flags, pair);
   return code == NT_EXISTS || edited(txn, code) ? code : RAISED;
@@ -137,6 +138,7 @@ PyObject *record_delete(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!owner || !enter(txn, argument[2], &db, &tree)) return NULL;
   unsigned char integer[INTEGER_MAX];
   if (!integers_encode_key(txn, db, &key, integer, false)) return NULL;
+  pages_before_edit(txn);
   int code = has_duplicates(db) ? delete_duplicates(txn, db, tree, key, buffer_bytes(&value))
                                 : record_remove(txn, db, tree, key);
   return code == RAISED ? NULL : PyBool_FromLong(code == NT_OK);
@@ -152,6 +154,7 @@ static PyObject *exchange_duplicates(Transaction *txn, Database *db, nt_tree *tr
 PyObject *record_exchange(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value) {
   unsigned char integer[INTEGER_MAX];
   if (!integers_encode_key(txn, db, &key, integer, value != NULL)) return NULL;
+  pages_before_edit(txn);
   if (has_duplicates(db)) return exchange_duplicates(txn, db, tree, key, value);
   nt_bytes found;
   int code = nt_get(txn->handle, tree, key, &found);

@@ -102,7 +102,9 @@ static int begin_write(Environment *env, Transaction *txn) {
   if (code == NT_IO && errno == ETIMEDOUT) code = WAIT_PENDING;
   /* This cannot fail in a write transaction that has just begun. */
   if (code == NT_OK && env->txn_memory) nt_txn_set_memory(txn->handle, env->txn_memory);
-  env->process.writer = txn->handle;
+  if (code == NT_OK && env->separates_default && (code = names_separate_default(txn->handle, attachment)) != NT_OK)
+    nt_abort(txn->handle);
+  env->process.writer = code == NT_OK ? txn->handle : NULL;
   pthread_mutex_unlock(&env->process.writer_call);
   PyEval_RestoreThread(thread);
   env->process.busy--;
@@ -148,6 +150,7 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   OWNED object = PyType_GenericAlloc(env->types->transaction, 0);
   Transaction *txn = (Transaction *)object;
   if (!txn) return NULL;
+  link_init(&txn->page_counts);
   if (!begin(env, txn, writes))
     return restate_error(env, writes && env->readonly ? "Cannot start write transaction with read-only environment."
                                                       : "mdb_txn_begin");
@@ -180,6 +183,7 @@ static void mark_ended(Transaction *txn, TransactionState state) {
 
 void transaction_abort(Transaction *txn, TransactionState state) {
   close_cursors(txn);
+  if (!link_is_empty(&txn->page_counts)) pages_before_abort(txn);
   if (txn->views == 0) nt_abort(txn->handle);
   mark_ended(txn, state);
   if (txn->views > 0) views_keep(txn);
@@ -202,6 +206,7 @@ static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   if (!transaction_enter(txn)) return NULL;
   if (!txn->write) return abort_method(txn, NULL);
   close_cursors(txn);
+  pages_hand_over(txn);
   txn->env->process.writer = NULL;
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = nt_commit(txn->handle);
@@ -240,6 +245,8 @@ static PyObject *transaction_new(PyTypeObject *type, PyObject *args, PyObject *k
 
 static void transaction_dealloc(Transaction *txn) {
   abort_if_active(txn);
+  /* Only an inherited transaction still has some. */
+  if (!link_is_empty(&txn->page_counts)) pages_hand_over(txn);
   if (txn->weak_references) PyObject_ClearWeakRefs((PyObject *)txn);
   Py_XDECREF((PyObject *)txn->db);
   Py_XDECREF((PyObject *)txn->env);
@@ -279,7 +286,7 @@ static PyMethodDef methods[] = {
              "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
     FASTCALL("stat", tree_stat_restated,
              "stat($self, /, db=None, pages=False)\n--\n\nReturn statistics of a database. The depth and the page "
-             "counts are 0 unless pages is true, because measuring them reads the whole tree."),
+             "counts need a read of the whole tree, which happens when they are first used, or at once with pages=True."),
     FASTCALL("cursor", cursor_method_restated, "cursor($self, /, db=None)\n--\n\nReturn an unpositioned cursor."),
     NOARGS("id", id_method, "id($self, /)\n--\n\nReturn the number of the commit that this transaction sees or makes."),
     NOARGS("commit", commit_method_restated, "commit($self, /)\n--\n\nCommit the transaction."),

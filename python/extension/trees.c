@@ -66,9 +66,10 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
       !database_enter(db, txn, &tree))
     return NULL;
   /* In LMDB this name is a database of its own, so the program does not expect to lose the main one. */
-  if (db->name && strcmp(PyBytes_AsString(db->name), "default") == 0)
+  if (names_is_alias(db))
     return raise_error("IncompatibleError",
                        "cannot drop the database 'default', which is the main database; to empty that, drop open_db()");
+  pages_before_edit(txn);
   txn->existing_tree = NULL;
   PyThreadState *thread = transaction_suspend(txn, true);
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);
@@ -81,7 +82,7 @@ bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *c
          (!has_flag(db, HIDES_NAMES) || succeeded(names_discount(txn, count)));
 }
 
-/* Data loaders call stat() for the number of entries, which must not read the whole file. */
+/* Data loaders call stat() for the number of entries, which must not read the whole file. See _statistics.py. */
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS) {
   PARSE(argument, "stat", 0, {"db", "pages"});
   Database *db = txn->db;
@@ -97,6 +98,12 @@ PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS) {
   transaction_resume(txn, thread);
   if (!succeeded(code)) return NULL;
   typedef unsigned long long Count;
+  if (!pages) {
+    OWNED count = page_count_new(txn, db, stats.entries);
+    return count ? PyObject_CallMethod((PyObject *)txn->env, "_make_stat", "OOOIK", txn,
+                                       db && db->name ? db->name : Py_None, count, txn->page_size, (Count)stats.entries)
+                 : NULL;
+  }
   return Py_BuildValue("{sIsIsKsKsKsK}", "psize", txn->page_size, "depth", stats.depth, "branch_pages",
                        (Count)stats.branch_pages, "leaf_pages", (Count)stats.leaf_pages, "overflow_pages",
                        (Count)stats.overflow_pages, "entries", (Count)stats.entries);

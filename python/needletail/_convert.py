@@ -15,7 +15,7 @@ from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
 from ._permissions import Permissions, directory_permissions, file_permissions
 from ._progress import Progress
 from ._staging import new_database, sync
-from ._trees import MAIN_TREE, MARKS, Flags, list_database
+from ._trees import MAIN_TREE, MARKS, SEPARATE_DEFAULT, Flags, list_database, tree_stem
 
 # LMDB's maximum.
 DATABASES_MAX = 32765
@@ -54,7 +54,7 @@ class Source:
         flags = [flag for flag, is_set in db.flags(self.txn).items() if is_set]
         supported = ("integerkey", "dupsort", "dupfixed", "integerdup") if "dupsort" in flags else ("integerkey",)
         if others := [flag for flag in flags if is_main or flag not in supported]:
-            where = " in the main database, which the name 'default' also means" if is_main else ""
+            where = " in the main database" if is_main else ""
             raise IncompatibleError(f"{title} uses {' and '.join(others)}, which Needletail does not support{where}")
         return "dupsort" in flags, "integerkey" in flags, "integerdup" in flags
 
@@ -119,9 +119,7 @@ def open_source(file: str) -> Iterator[Source]:
         raise Error(f"py-lmdb cannot read {file}: {error}") from error
 
 
-def check_name(name: bytes, title: str, main_entries: int) -> None:
-    if name == MAIN_TREE and main_entries:
-        raise IncompatibleError(f"{title} and the main database would share their keys; rename it first")
+def check_name(name: bytes, title: str) -> None:
     try:
         name.decode()
     except UnicodeDecodeError:
@@ -132,17 +130,17 @@ def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
     source.flags(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
-        total = main_entries = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
+        total = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
+    if for_run or MAIN_TREE in source.named:
+        txn._create_tree(SEPARATE_DEFAULT)
     for name, db in source.named.items():
         title = f"the database '{name.decode(errors='backslashreplace')}'"
-        flags = source.flags(db, title, is_main=name == MAIN_TREE)
-        tree, entries = name + MARKS[flags], stored_entries(source.txn.cursor(db), flags, title)
-        check_name(name, title, main_entries)
+        flags = source.flags(db, title, is_main=False)
+        check_name(name, title)
+        tree, entries = tree_stem(txn, name) + MARKS[flags], stored_entries(source.txn.cursor(db), flags, title)
         with Progress(title, source.txn.stat(db)["entries"]) as progress:
-            total += append_all(txn, None if tree == MAIN_TREE else tree, entries, progress.show)
-    # The entries of `default` are appended to the main database, so the names must come after them.
-    for name in source.named:
-        if for_run and name != MAIN_TREE:
+            total += append_all(txn, tree, entries, progress.show)
+        if for_run:
             list_database(txn, name)
     return total
 

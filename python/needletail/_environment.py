@@ -12,8 +12,9 @@ from typing import Any, Self
 from ._engine import BaseEnvironment, Transaction, _Database
 from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError, _MainFlagsError
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
+from ._statistics import Statistics
 from ._system_errors import directory_error, with_code
-from ._trees import MAIN_TREE, Flags, database_name, open_named
+from ._trees import Flags, database_names, open_named
 from ._workers import close_when_worker_ends
 
 SHARED_SUFFIX = "-shm"
@@ -107,6 +108,8 @@ class Environment(BaseEnvironment):
     __slots__ = ("__weakref__", "_absolute_path", "_data_file", "_flags", "_path")
     # For a directory without a database.
     _new_name = DATA_FILE
+    # The extension makes the results of stat() with this.
+    _make_stat = Statistics
 
     def __init__(
         self, path: str | bytes | os.PathLike[str] | os.PathLike[bytes], map_size: int | None = None,
@@ -163,7 +166,8 @@ class Environment(BaseEnvironment):
     def _set_options(self, path: str, file: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         immutable = flags["readonly"] and not flags["lock"]
         # The pickles of earlier releases lack "warm".
-        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], flags.get("warm", True), txn_memory)
+        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], flags.get("warm", True), self._new_name == LMDB_FILE,
+                        txn_memory)
         self._path, self._absolute_path, self._data_file, self._flags = path, absolute(path), absolute(file), flags
 
     def __enter__(self) -> Self:
@@ -212,9 +216,6 @@ class Environment(BaseEnvironment):
         if isinstance(key, str):
             raise TypeError("a database name must be bytes-like, not str; use str.encode()")
         name = bytes(memoryview(key))
-        if name == MAIN_TREE:
-            warnings.warn("the name 'default' means the main database, unlike in LMDB; use open_db() or another name",
-                          stacklevel=2)
         flags = bool(dupsort or dupfixed or integerdup), bool(integerkey), bool(integerdup)
         # Programs call this in every transaction, and _restating() would take as long as all the rest.
         try:
@@ -242,7 +243,7 @@ class Environment(BaseEnvironment):
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
         """Return the names of the named databases."""
         with self._snapshot(txn) as reader:
-            return list(dict.fromkeys(database_name(tree) for tree in reader._tree_names() if tree != MAIN_TREE))
+            return database_names(reader)
 
     @contextlib.contextmanager
     def _snapshot(self, txn: Transaction[Any] | None) -> Iterator[Transaction[Any]]:

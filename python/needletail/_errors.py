@@ -3,6 +3,8 @@
 import errno
 import functools
 import os
+import sys
+import warnings
 
 # py-lmdb's reasons for the codes that are not an errno.
 REASONS = {
@@ -16,6 +18,14 @@ REASONS = {
     -30796: "MDB_CORRUPTED: Located page was wrong type",
     -30798: "MDB_NOTFOUND: No matching key/data pair found",
 }
+
+
+def warn(message: str, category: type[Warning] = RuntimeWarning) -> None:
+    """Attribute the warning to the program's own line, whichever call of the package has led here."""
+    level, frame = 1, sys._getframe()
+    while frame.f_back and (frame.f_globals.get("__package__") == __package__ or frame.f_globals.get("__name__") == "contextlib"):
+        level, frame = level + 1, frame.f_back
+    warnings.warn(message, category, stacklevel=level)
 
 
 class Error(Exception):

@@ -32,7 +32,8 @@ __all__ = [
 class Environment(_environment.Environment):
     """needletail.Environment, whose new directories and copies get the file data.mdb.
 
-    As in LMDB, a new named database is also a key of the main one. lib_version is ignored.
+    As in LMDB, a new named database is also a key of the main one, and a new file keeps the database `default` apart from
+    the main one. lib_version is ignored.
     """
 
     __slots__ = ()

@@ -3,11 +3,15 @@
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._errors import IncompatibleError
+from ._errors import IncompatibleError, warn
 from ._files import LMDB_FILE
 
 # The engine's name for the main database.
 MAIN_TREE = b"default"
+# The name `default` means the main database, unless the file has this empty tree. python/extension/names.c creates it.
+SEPARATE_DEFAULT = b"default\0separate"
+# In such a file, this takes the place of `default` in the name of that database's tree.
+NAMED_DEFAULT = b"default\0named"
 # LMDB's record of an empty named database. python/extension/names.c hides and deletes it.
 DATABASE_RECORD = bytes(40) + b"\xff" * 8
 
@@ -27,7 +31,21 @@ MARKS = {flags: mark for mark, flags in FLAGS.items()}
 
 def database_name(tree: bytes) -> bytes:
     name, zero, suffix = tree.rpartition(b"\0")
-    return name if zero and zero + suffix in FLAGS else tree
+    stem = name if zero and zero + suffix in FLAGS else tree
+    return MAIN_TREE if stem == NAMED_DEFAULT else stem
+
+
+def database_names(txn: Transaction[Any]) -> list[bytes]:
+    return list(dict.fromkeys(database_name(tree) for tree in txn._tree_names() if tree not in (MAIN_TREE, SEPARATE_DEFAULT)))
+
+
+def tree_stem(txn: Transaction[Any], name: bytes) -> bytes:
+    """The name of a database's tree, without the mark of its flags."""
+    if name != MAIN_TREE:
+        return name
+    # Under `run`, the first write transaction makes `default` separate in a file without trees.
+    is_separate = txn._tree_marks(SEPARATE_DEFAULT) or (txn.env._new_name == LMDB_FILE and not txn._tree_names())
+    return NAMED_DEFAULT if is_separate else MAIN_TREE
 
 
 def describe(mark: bytes) -> str:
@@ -39,9 +57,9 @@ def list_database(txn: Transaction[Any], name: bytes) -> None:
     txn.put(name, DATABASE_RECORD, overwrite=False, db=_Database(txn.env, None))
 
 
-def existing_mark(txn: Transaction[Any], name: bytes, wanted: bytes) -> bytes | None:
+def existing_mark(txn: Transaction[Any], name: bytes, stem: bytes, wanted: bytes) -> bytes | None:
     """As in py-lmdb, an existing database ignores the wanted flags. A plain one rejects them instead."""
-    marks = txn._tree_marks(name)
+    marks = txn._tree_marks(stem)
     if len(marks) > 1:
         raise IncompatibleError(f"the file has a database {name!r} with {describe(marks[1])} and one without, which an earlier release "
                                 "or a program in another language has created; drop one of them with that program")
@@ -52,14 +70,16 @@ def existing_mark(txn: Transaction[Any], name: bytes, wanted: bytes) -> bytes | 
 
 def open_named(txn: Transaction[Any], name: bytes, flags: Flags, dupfixed: bool, create: bool) -> _Database | None:
     """Return None if the database does not exist afterwards."""
-    mark = existing_mark(txn, name, MARKS[flags])
+    stem = tree_stem(txn, name)
+    mark = existing_mark(txn, name, stem, MARKS[flags])
     if mark is None:
         if not create:
             return None
-        txn._create_tree(name + (mark := MARKS[flags]))
+        txn._create_tree(stem + (mark := MARKS[flags]))
         if txn.env._new_name == LMDB_FILE:
             list_database(txn, name)
-    if name + mark == MAIN_TREE:
+    if stem + mark == MAIN_TREE:
+        warn("in this file the name 'default' means the main database, unlike in LMDB; use open_db() or another name", UserWarning)
         return _Database(txn.env, name, hides_names=txn.env._new_name == LMDB_FILE)
     dupsort, integerkey, integerdup = FLAGS[mark]
-    return _Database(txn.env, name + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)
+    return _Database(txn.env, stem + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)

@@ -54,17 +54,14 @@ def test_conversion_in_place_changes_no_file_of_lmdb(tmp_path):
     assert sorted(os.listdir(old)) == ["data.mdb", "data.ntdb"]
     assert (old / "data.mdb").read_bytes() == before
     assert "File exists" in convert(old, old).stderr
-    assert contents(old) == {None: {b"k": b"v"}}
+    assert contents(old) == {None: {}, b"default": {b"k": b"v"}}
 
 
 @pytest.mark.parametrize(("databases", "flags", "message"), [
     ({b"a": {b"k": b"12"}}, ["integerdup"], "'a' has integer values of 2 bytes"),
-    ({b"default": {b"k": b"v"}}, ["dupsort"], "'default' uses dupsort"),
-    ({b"default": {}}, ["integerkey"], "'default' uses integerkey"),
     ({b"a": {b"12345678": b"v", b"1233": b"v"}}, ["integerkey"], "'a' has integer keys of 4 and 8 bytes"),
     ({b"a": {}}, ["reverse_key"], "'a' uses reverse_key"),
     ({b"\xff": {}}, [], "is not UTF-8"),
-    ({None: {b"k": b"v"}, b"default": {}}, [], "would share their keys"),
 ])
 def test_an_unsupported_database_leaves_nothing(tmp_path, databases, flags, message):
     done = convert(create(tmp_path / "old", databases, flags), tmp_path / "new/db")
@@ -88,7 +85,7 @@ def test_default_is_converted_between_other_names(tmp_path):
     others = {name: {b"k": name} for name in (b"a", b"cache", b"meta", b"z")}
     done = convert(create(tmp_path / "old", others | {b"default": own}), tmp_path / "new", "--for-run")
     assert done.returncode == 0, done.stderr
-    assert contents(tmp_path / "new") == others | {None: dict.fromkeys(others, DATABASE_RECORD) | own}
+    assert contents(tmp_path / "new") == others | {None: dict.fromkeys([*others, b"default"], DATABASE_RECORD), b"default": own}
 
 
 def test_no_database_in_the_new_directory_is_hidden(tmp_path):

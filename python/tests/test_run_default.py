@@ -1,11 +1,10 @@
-"""Under `run`, the database `default` is the main tree without the records that list the named databases."""
+"""In a file that does not keep it separate, `run` shows `default` as the main tree without the records of the named databases."""
 
 import pickle
 import random
-import subprocess
-import sys
 
 import lmdb
+import needletail
 import pytest
 from needletail import _lmdb
 from needletail._trees import DATABASE_RECORD
@@ -13,7 +12,7 @@ from test_cursor_edits import EDITS, LOOPS, TARGETS, run
 from test_duplicates_random import SEEDS
 from test_integers import compare_random_calls
 
-pytestmark = pytest.mark.filterwarnings("ignore:the name 'default'")
+pytestmark = pytest.mark.filterwarnings("ignore:in this file the name 'default'")
 # They sort before, among and after the keys of the tests, and some are such keys.
 NAMES = [b"!", b"!!", b"001", b"001+", b"002", b"002~", b"003", b"b", b"c", b"m", b"~", b"~~"]
 FLAGS = [{}, {"dupsort": True}, {"integerkey": True}, {"integerdup": True}]
@@ -33,7 +32,12 @@ class Default:
 
 @pytest.fixture
 def sides(tmp_path):
-    with _lmdb.open(tmp_path / "ours", sync=False) as ours, lmdb.open(str(tmp_path / "theirs"), max_dbs=20, sync=False) as theirs:
+    with needletail.open(tmp_path / "ours", subdir=False) as first, first.begin(write=True) as txn:
+        assert txn.put(b"key", b"") and txn.delete(b"key")
+    with (
+        _lmdb.open(tmp_path / "ours", subdir=False, sync=False) as ours,
+        lmdb.open(str(tmp_path / "theirs"), max_dbs=20, sync=False) as theirs,
+    ):
         yield Default(ours), Default(theirs)
 
 
@@ -84,11 +88,3 @@ def test_loops_with_edits_move_as_without_the_names(sides, tmp_path, loop):
 
                 for size in [(1, 1), (3, 1), (20, 900)]:
                     assert run(sides[0], loop, size, body) == run(plain, loop, size, body), (edit, target, size)
-
-
-def test_a_converted_default_has_only_its_own_keys(sides, tmp_path):
-    with sides[1].begin(write=True) as txn:
-        txn.put(b"apple", b"red")
-    subprocess.run([sys.executable, "-m", "needletail", "convert", tmp_path / "theirs", tmp_path / "new", "--for-run"], check=True)
-    with _lmdb.open(tmp_path / "new") as env:
-        assert list(env.begin(env.open_db(b"default")).cursor()) == [(b"apple", b"red")]
