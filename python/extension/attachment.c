@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 
 enum { LOCK_WAIT_MILLISECONDS = 2000, RETRY_MILLISECONDS = 10, RESIDENCY_MILLISECONDS = 100 };
@@ -42,6 +43,7 @@ void process_state_init(ProcessState *state) {
 void environment_adopt(Environment *env) {
   if (env->process.generation == process_generation) return;
   if (env->process.attachment) env->inherited = env->process.attachment;
+  if (!link_is_empty(&env->process.transactions)) env->inherits_transactions = true;
   process_state_init(&env->process);
 }
 
@@ -62,7 +64,7 @@ void environment_follow_growth(Environment *env) {
 
 /* A network file system rejects NT_SHARED. */
 static int open_file(const char *file, uint32_t flags, Attachment *opened) {
-  nt_options options = {.size = sizeof options, .flags = flags};
+  nt_options options = {.size = sizeof options, .flags = flags, .warn = keep_warning};
   int code = nt_open(file, &options, &opened->handle);
   if (code == NT_IO && errno == ENOTSUP && flags & NT_SHARED)
     return open_file(file, flags & ~(NT_SHARED | NT_TAKE_TURNS), opened);
@@ -76,12 +78,12 @@ static uint32_t open_flags(const Environment *env) {
   return NT_SHARED | NT_TAKE_TURNS | (env->has_opened ? 0 : NT_CREATE);
 }
 
-/* Opens the file of the inherited attachment if possible, and otherwise the one that the path names. Needs no GIL. */
-static int open_attachment(const Attachment *inherited, const char *file, uint32_t flags, Attachment *opened) {
-  if (inherited) {
-    *opened = (Attachment){.shared = inherited->shared, .file = inherited->file};
-    int code = nt_reopen(inherited->handle, &opened->handle);
-    if (code != NT_REPLACED && !(code == NT_IO && errno == EBADF)) return code;
+static int open_path(const char *file, uint32_t flags, Attachment *opened) {
+  struct stat status;
+  /* Even without NT_CREATE, a writer makes a database of an empty file. A job may be about to fill it. */
+  if (!(flags & (NT_CREATE | NT_READ_ONLY | NT_IMMUTABLE)) && stat(file, &status) == 0 && status.st_size == 0) {
+    errno = ENODATA;
+    return NT_NOT_FOUND;
   }
   FileID before = file_id(file);
   int code = open_file(file, flags, opened);
@@ -91,14 +93,28 @@ static int open_attachment(const Attachment *inherited, const char *file, uint32
   return code;
 }
 
+/* Opens the file of the inherited attachment if possible, and otherwise the one that the path names. With follows, another
+ * file at the path comes first: a short-lived worker would end before the library's own check. Needs no GIL. */
+static int open_attachment(const Attachment *inherited, bool follows, const char *file, uint32_t flags,
+                           Attachment *opened) {
+  if (inherited) {
+    if (follows && !file_id_matches(inherited->file, file_id(file)) && open_path(file, flags, opened) == NT_OK) return NT_OK;
+    *opened = (Attachment){.shared = inherited->shared, .file = inherited->file};
+    int code = nt_reopen(inherited->handle, &opened->handle);
+    if (code != NT_REPLACED && !(code == NT_IO && errno == EBADF)) return code;
+  }
+  return open_path(file, flags, opened);
+}
+
 /* Opens the file once. On success the result replaces the previous attachment, whose transactions stay valid. */
 static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
   uint32_t flags = open_flags(env) | (env->warms ? 0 : NT_NO_WARMING);
+  bool follows = !env->immutable && !env->inherits_transactions;
   env->process.opening = true;
   env->process.busy++;
   PyThreadState *thread = PyEval_SaveThread();
-  int code = open_attachment(env->inherited, file, flags, opened);
+  int code = open_attachment(env->inherited, follows, file, flags, opened);
   PyEval_RestoreThread(thread);
   env->process.busy--;
   env->process.opening = false;
@@ -123,6 +139,7 @@ static bool attach_or_pause(Environment *env, int64_t deadline) {
   if (!opened) return PyErr_NoMemory();
   int code = try_attach(env, opened);
   if (code == NT_OK) return true;
+  discard_warning();
   bool retries = code == NT_BUSY && (opened->shared || env->immutable) && milliseconds() < deadline;
   if (retries) pause_before_retry();
   else raise_open_error(env, opened, code);
@@ -131,26 +148,30 @@ static bool attach_or_pause(Environment *env, int64_t deadline) {
 }
 
 /* Other threads and signal handlers run between the steps, so each step checks the environment again. */
-static bool attach(Environment *env) {
+int environment_follow(Environment *env, unsigned long replaced) {
   int64_t deadline = milliseconds() + LOCK_WAIT_MILLISECONDS;
-  while (PyErr_CheckSignals() == 0) {
-    if (env->closed || !env->file) return raise_error("Error", "the environment is closed");
+  while (issue_warning() && PyErr_CheckSignals() == 0) {
+    if (env->closed || !env->file) {
+      raise_error("Error", "the environment is closed");
+      break;
+    }
     environment_adopt(env);
-    if (environment_is_attached(env)) return true;
+    if (environment_is_attached(env) && env->process.attachment->id != replaced) return NT_OK;
     if (!env->process.opening) {
-      if (!attach_or_pause(env, deadline)) return false;
+      if (!attach_or_pause(env, deadline)) return NT_REPLACED;
     } else if (!yield_to_threads()) {
-      return raise_error("LockError", "the interpreter is shutting down, and another thread is opening the file");
+      raise_error("LockError", "the interpreter is shutting down, and another thread is opening the file");
+      break;
     }
   }
-  return false;
+  return RAISED;
 }
 
 bool environment_is_attached(const Environment *env) {
   return !env->closed && env->process.generation == process_generation && env->process.attachment;
 }
 
-bool environment_enter(Environment *env) { return environment_is_attached(env) || attach(env); }
+bool environment_enter(Environment *env) { return environment_is_attached(env) || environment_follow(env, 0) == NT_OK; }
 
 bool environment_enter_writer(Environment *env) {
   if (env->readonly && !env->closed) return raise_error("ReadonlyError", "the environment is read-only");

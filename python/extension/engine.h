@@ -21,6 +21,7 @@
 #include <needletail.h>
 #include <pthread.h>
 #include <semaphore.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -76,8 +77,8 @@ typedef struct {
   PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *page_count, *local_store, *key_value;
 } Types;
 
-/* One result of nt_open. The environment, its write transaction and each sync hold a reference. Read transactions need
- * none, because they survive nt_close. */
+/* One result of nt_open. The environment, its write transaction, and each commit and sync hold a reference. Read
+ * transactions need none, because they survive nt_close. */
 typedef struct {
   nt_db *handle;
   unsigned long id; /* unique in this process and its ancestors; never 0 */
@@ -93,7 +94,7 @@ typedef struct {
  * held its locks and its write transaction exist only in the parent. */
 typedef struct {
   unsigned long generation;
-  Attachment *attachment; /* NULL until the first use in this process, and after the file was replaced */
+  Attachment *attachment; /* NULL until the first use in this process */
   bool opening;           /* a thread is in nt_open */
   int busy;               /* calls that open or use an attachment without the GIL */
   Link transactions;
@@ -104,6 +105,7 @@ typedef struct {
   /* For shutdown.c, which runs without the GIL. */
   nt_txn *writer;              /* the write transaction, until its commit or abort starts */
   pthread_mutex_t writer_call; /* held while the write transaction is in the library without the GIL */
+  atomic_int commits;          /* calls of nt_commit, which hold neither of these locks */
 } ProcessState;
 
 typedef struct {
@@ -115,6 +117,7 @@ typedef struct {
   uint64_t txn_memory; /* for nt_txn_set_memory; 0 means the default */
   bool has_opened; /* only the first open creates the file */
   const Attachment *inherited; /* an ancestor's, until this process has opened its file; never freed */
+  bool inherits_transactions;  /* some were open at a fork, and work only in the ancestor's file */
   ProcessState process;
   Link page_counts; /* of ended transactions: see pages.c */
   Link link;
@@ -236,6 +239,13 @@ COLD void *raise_error(const char *class_name, const char *format, ...);
 COLD void *raise_code(int code);
 void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 void *raise_write_excluded(Environment *env);
+/* Turns the exception of environment_follow into that of a write. */
+void raise_write_replaced(Environment *env);
+/* For nt_options. Needs no GIL: it only keeps the message for this thread's next issue_warning. */
+void keep_warning(const char *message);
+/* Runs Python code if there is a message. False if the program has made warnings errors. */
+bool issue_warning(void);
+void discard_warning(void);
 /* Passes the raised exception to Environment._restate. call is what py-lmdb names in its place. */
 COLD void *restate_error(Environment *env, const char *call);
 /* Each defines method_restated, for a method of Transaction or Cursor. */
@@ -305,6 +315,9 @@ bool environment_await_writing(Environment *env, int64_t *deadline);
 bool environment_enter(Environment *env);
 /* The same, and makes env the writer. Waits a short time for another writer to close. */
 bool environment_enter_writer(Environment *env);
+/* After NT_REPLACED from the attachment with this id. Opens the path, and only then gives up that attachment. Returns
+ * NT_OK, RAISED, or NT_REPLACED with the exception of the open. Python code may run meanwhile. */
+COLD int environment_follow(Environment *env, unsigned long replaced);
 /* The next use opens the file again. */
 void environment_detach(Environment *env);
 /* Updates exceeds_memory and the page size. */

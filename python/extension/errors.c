@@ -2,6 +2,7 @@
 #include "engine.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 /* Each interpreter has its own classes. They are kept in its dictionary, because imports fail during its shutdown. */
 #define ERRORS "needletail._errors"
@@ -63,6 +64,10 @@ void *raise_code(int code) {
   /* The library has one code for a full disk, a quota and a limit on the file's size. */
   if (code == NT_IO || (code == NT_NO_SPACE && (cause == EDQUOT || cause == EFBIG)))
     return raise_system_error(cause, PyUnicode_FromFormat("%s", nt_last_error()));
+  /* Only a commit, a sync or close() reports this. The library's message would tell the program to reopen the file. */
+  if (code == NT_REPLACED)
+    return raise_error("Error", "the database file has been replaced or deleted, so the latest changes are not in the file "
+                                "that its path now names. The next transaction uses that file.");
   return raise_error(error_class(code), "%s", nt_last_error());
 }
 
@@ -78,8 +83,46 @@ void *raise_write_excluded(Environment *env) {
   return raise_error("LockError",
                      "cannot write to %s: it is open with readonly=True and lock=False, or has a writer that does not "
                      "take turns, or this thread has a write transaction in another environment. Close that first. "
-                     "`needletail db readers` shows a writer.", file);
+                     "`needletail db readers` shows a writer. A reader that may not write to %s-shm excludes writers "
+                     "too: give its user write permission for that file, and restart it.", file, file);
 }
+
+void raise_write_replaced(Environment *env) {
+  PyObject *type, *error, *traceback;
+  PyErr_Fetch(&type, &error, &traceback);
+  PyErr_NormalizeException(&type, &error, &traceback);
+  raise_error("Error", "cannot write to %s: it has been deleted, or replaced by a file that does not open (%S)",
+              PyBytes_AsString(env->file), error);
+  Py_XDECREF(type);
+  Py_XDECREF(error);
+  Py_XDECREF(traceback);
+}
+
+static _Thread_local char *warning;
+/* Spares each begin() the lookup of a thread's variable, which is a call in a shared library. */
+static atomic_bool has_warned;
+
+void discard_warning(void) {
+  free(warning);
+  warning = NULL;
+}
+
+void keep_warning(const char *message) {
+  discard_warning();
+  warning = strdup(message);
+  has_warned = true;
+}
+
+COLD static bool issue_kept_warning(void) {
+  if (!warning) return true;
+  OWNED message = PyUnicode_DecodeFSDefault(warning);
+  discard_warning();
+  OWNED warn = message ? look_up(ERRORS, "warn") : NULL;
+  OWNED result = warn ? PyObject_CallFunctionObjArgs(warn, message, NULL) : NULL;
+  return result;
+}
+
+bool issue_warning(void) { return !atomic_load_explicit(&has_warned, memory_order_relaxed) || issue_kept_warning(); }
 
 static void *raise_busy(Environment *env, const Attachment *attempt) {
   const char *file = PyBytes_AsString(env->file);

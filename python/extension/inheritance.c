@@ -27,7 +27,9 @@ bool transaction_inherit(Transaction *txn) {
   if (txn->generation == process_generation || txn->state != TRANSACTION_ACTIVE) return true;
   if (!file_id_matches(txn->file, env->process.attachment->file)) return reject("its file has been replaced");
   nt_txn *handle;
-  if (!succeeded(nt_begin(env->process.attachment->handle, 0, &handle))) return false;
+  int code = nt_begin(env->process.attachment->handle, 0, &handle);
+  if (code == NT_REPLACED) return reject("its file has been replaced");
+  if (!succeeded(code)) return false;
   if (nt_txn_id(handle) != txn->snapshot) {
     nt_abort(handle);
     return reject("the database has changed since");

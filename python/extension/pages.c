@@ -73,6 +73,7 @@ void pages_before_close(Environment *env) {
   nt_begin(env->process.attachment->handle, 0, &handle);
   pages_settle(&env->page_counts, handle);
   nt_abort(handle);
+  discard_warning();
 }
 
 static PyObject *take(PageCount *count, NO_PARAMETERS) {

@@ -1,7 +1,9 @@
 /* The end of the interpreter, which stops daemon threads without ending their transactions.
  *
- * The library's exit handler syncs each open file, and can close it cleanly only without a write transaction. */
+ * The library's exit handler syncs each open file, and can close it cleanly only without a write transaction or a commit. */
 #include "engine.h"
+
+#include <time.h>
 
 static bool is_installed;
 
@@ -17,6 +19,7 @@ static void abort_writers(void) {
     nt_abort(env->process.writer);
     env->process.writer = NULL;
     pthread_mutex_unlock(&env->process.writer_call);
+    while (env->process.commits) nanosleep(&(struct timespec){.tv_nsec = 100000}, NULL);
   }
 }
 

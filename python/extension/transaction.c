@@ -87,14 +87,14 @@ static void note_attachment(Transaction *txn, const Attachment *attachment) {
   txn->excludes_writers = !attachment->shared;
 }
 
-/* The begin functions return the library's code, RAISED or WAIT_PENDING. They detach env from a replaced file. */
+/* The begin functions return the library's code, RAISED or WAIT_PENDING. After NT_REPLACED, env has the new file. */
 
 static int begin_write(Environment *env, Transaction *txn) {
   if (!lock_writer(env)) return RAISED;
   Attachment *attachment = env->process.writer_attachment;
   note_attachment(txn, attachment);
   uint32_t flags = NT_WRITE | NT_TIMED | (env->durable ? 0 : NT_NO_SYNC);
-  /* The library still waits for a sync of another thread. */
+  /* The library still waits for the previous commit to publish. */
   env->process.busy++;
   pthread_mutex_lock(&env->process.writer_call);
   PyThreadState *thread = PyEval_SaveThread();
@@ -108,13 +108,14 @@ static int begin_write(Environment *env, Transaction *txn) {
   pthread_mutex_unlock(&env->process.writer_call);
   PyEval_RestoreThread(thread);
   env->process.busy--;
-  if (code == NT_REPLACED && env->process.attachment == attachment) environment_detach(env);
   if (code != NT_OK) unlock_writer(env);
-  return code;
+  if (code != NT_REPLACED) return code;
+  code = environment_follow(env, txn->attachment_id);
+  if (code == NT_REPLACED) raise_write_replaced(env);
+  return code == NT_OK ? NT_REPLACED : RAISED;
 }
 
-static int begin_read(Environment *env, Transaction *txn) {
-  if (!environment_enter(env)) return RAISED;
+static inline int pin_snapshot(Environment *env, Transaction *txn) {
   note_attachment(txn, env->process.attachment);
   int code = nt_begin(env->process.attachment->handle, 0, &txn->handle);
   if (code == NT_OK) {
@@ -122,8 +123,22 @@ static int begin_read(Environment *env, Transaction *txn) {
     txn->snapshot = nt_txn_id(txn->handle);
     environment_follow_growth(env);
   }
-  if (code == NT_REPLACED) environment_detach(env);
   return code;
+}
+
+COLD static int read_after_replacement(Environment *env, Transaction *txn) {
+  int code = environment_follow(env, txn->attachment_id);
+  if (code != NT_REPLACED) return code == NT_OK ? NT_REPLACED : RAISED;
+  /* The path has changed again since the library tried it, so the old file may still be the one to read. */
+  if (!environment_is_attached(env) || pin_snapshot(env, txn) != NT_OK) return RAISED;
+  PyErr_Clear();
+  return NT_OK;
+}
+
+static int begin_read(Environment *env, Transaction *txn) {
+  if (!environment_enter(env)) return RAISED;
+  int code = pin_snapshot(env, txn);
+  return code == NT_REPLACED ? read_after_replacement(env, txn) : code;
 }
 
 /* A write waits for another process's turn without a limit, in steps, so that a signal or close() can end the wait. */
@@ -162,7 +177,8 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   txn->buffers = has_buffers;
   link_init(&txn->cursors);
   link_insert(&env->process.transactions, &txn->link);
-  return Py_NewRef(object);
+  /* The transaction is complete, so that releasing it after an exception aborts it. */
+  return issue_warning() ? Py_NewRef(object) : NULL;
 }
 
 static PyObject *check_entries(Transaction *txn, NO_PARAMETERS) {
@@ -202,17 +218,27 @@ static PyObject *abort_method(Transaction *txn, NO_PARAMETERS) {
   Py_RETURN_NONE;
 }
 
+/* The transaction gives up the write lock before the commit, so that the next writer can work during the sync, and share
+ * the next one. The library makes that writer wait until this commit has published, and then gives it the same handle. */
 static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   if (!transaction_enter(txn)) return NULL;
   if (!txn->write) return abort_method(txn, NULL);
   close_cursors(txn);
   pages_hand_over(txn);
-  txn->env->process.writer = NULL;
-  PyThreadState *thread = transaction_suspend(txn, true);
-  int code = nt_commit(txn->handle);
-  transaction_resume(txn, thread);
+  ProcessState *process = &txn->env->process;
+  Attachment *attachment = attachment_retain(process->writer_attachment);
   mark_ended(txn, TRANSACTION_ENDED);
-  if (!succeeded(code)) return NULL;
+  process->busy++;
+  process->commits++;
+  PyThreadState *thread = PyEval_SaveThread();
+  int code = nt_commit(txn->handle);
+  process->commits--;
+  PyEval_RestoreThread(thread);
+  process->busy--;
+  /* Closing a replaced file may change the library's last error. */
+  bool is_done = succeeded(code);
+  attachment_release(attachment);
+  if (!is_done) return NULL;
   environment_measure(txn->env);
   Py_RETURN_NONE;
 }

@@ -102,7 +102,9 @@ class Environment(BaseEnvironment):
 
     warm=False keeps the engine from reading the rest of an uncached file in the background when reads keep missing the cache.
 
-    After fork, an environment keeps its parent's file. An unpickled one opens the path on first use, and is read-only.
+    An environment moves to another file that takes its path, if that file opens. With readonly=True and lock=False, it
+    keeps its file. A forked child can use its parent's environment. An unpickled one opens the path on first use, and is
+    read-only.
     """
 
     __slots__ = ("__weakref__", "_absolute_path", "_data_file", "_flags", "_path")

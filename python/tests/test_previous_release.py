@@ -256,7 +256,7 @@ def test_release_0_5_0_neither_misreads_nor_loses_duplicates(tmp_path):
 @pytest.mark.release
 @pytest.mark.parametrize("flag", ["integerkey", "integerdup"])
 def test_release_0_6_0_neither_misreads_nor_loses_integers(tmp_path, flag):
-    """docs/develop/python.md states each of these results."""
+    """docs/upgrading.md states each of these results."""
     (tmp_path / "copy").mkdir()
     read = '[value.decode() for _, value in env.begin(env.open_db(b"ids")).cursor()]'
     with Process(CURRENT, "ledger", tmp_path / "db") as new, Process("0.6.0", "ledger", tmp_path / "db") as old:

@@ -173,20 +173,20 @@ def test_a_write_transaction_stays_on_the_replaced_file(env, tmp_path):
         assert second.stat()["entries"] == 0
         assert env.begin(named).get(b"key") == b"replaced"
         earlier.put(b"old file", b"", db=named)
-        earlier.commit()
+        earlier.commit()  # unsynced, so it does not check the path
         put(env, b"new file", b"", named)
         assert dict(second.begin(second.open_db(b"named")).cursor()) == {b"key": b"replaced", b"new file": b""}
 
 
 def test_a_forked_child_does_not_recreate_a_deleted_file(env):
     def write():
-        with env.begin(write=True) as txn:
-            txn.put(b"child", b"value")
+        with pytest.raises(needletail.Error, match="deleted"):
+            env.begin(write=True)
 
     (file := Path(env.path(), "data.ntdb")).unlink()
     with processes(write):
         pass
-    assert not file.exists() and env.begin().get(b"child") == b"value"
+    assert not file.exists() and env.begin().get(b"0002") == b"00020002"
 
 
 def run_with_preload(tmp_path, source, program):
