@@ -14,6 +14,10 @@ package enum DumpEncoding: String {
 package enum DumpFormat {
   /// The tree that holds LMDB's unnamed database.
   package static let unnamedTree = "default"
+  /// An empty tree. In a file that has it, a named database `default` is separate from the unnamed one.
+  package static let separateDefaultMark = "default\0separate"
+  /// In such a file, this takes the place of `default` in the name of that database's tree.
+  package static let separateDefault = "default\0named"
   /// LMDB's limit for keys and for the names of databases.
   package static let lmdbKeyMax = 511
 

@@ -224,7 +224,7 @@ def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) 
     (section({b"k": b"new"}).removesuffix(b"DATA=END\n"), "line 7: the input ends"),
     (section({b"k": b"new", b"": b"v"}), "line 8: the key is empty"),
     (section({b"k": b"new"}) + b"garbage\n", "line 9: expected VERSION=3"),
-    (section({b"k": b"new"}) + section({}, "default"), "would share one tree"),
+    (section({}, "default") + section({b"k": b"new"}), "would share one tree"),
     (b"VERSION=3\nformat=print\nHEADER=END\n k\n C:\\Users\nDATA=END\n", "line 5: invalid escape"),
     (b"VERSION=3\nformat=print\nHEADER=END\n k\n a\\\\b\nDATA=END\n", "dump without -p. To import it as it is, add --allow-incomplete"),
     (b"VERSION=3\nformat=print\nHEADER=END\n k\n\nDATA=END\n", "dump without -p. To import it as it is, add --allow-incomplete"),
@@ -235,6 +235,16 @@ def test_failed_import_changes_nothing(store: Store, dump: bytes, message: str) 
     output(store.load(section({b"k": b"old"})))
     assert message in error(store.load(dump))
     assert store.contents() == {"": {b"k": b"old"}}
+
+
+def test_database_named_default_is_separate_only_in_a_new_file(store: Store) -> None:
+    dump = section({b"k": b"main"}) + section({b"k": b"named"}, "default")
+    output(store.load(dump))
+    output(store.load(section({b"later": b"named"}, "default")))
+    assert store.contents() == {"": {b"k": b"main"}, "default": {b"k": b"named", b"later": b"named"}}
+    store.path.unlink()
+    output(store.load(section({b"k": b"old"})))
+    assert "would share one tree" in error(store.load(dump))
 
 
 @pytest.mark.parametrize("newline", [b"\n", b"\r\n"])

@@ -13,16 +13,16 @@ struct DumpExport {
 
   /// Checks the tree `only`, or all trees, before any output: mdb_load would keep the first part of a failed export.
   init(_ snapshot: borrowing ReadTransaction, only: String?, progress: (_ entries: UInt64) -> Void) throws {
-    let all = try snapshot.treeNames()
+    let all = try snapshot.treeNames().filter { $0 != DumpFormat.separateDefaultMark }
     let names = only.map { Self.trees(named: $0, among: all) } ?? all
     // mdb_load puts a section without a name into the database that was named last.
     trees = names.filter { $0 == DumpFormat.unnamedTree } + names.filter { $0 != DumpFormat.unnamedTree }
     databases = Set(
-      trees.filter { $0 != DumpFormat.unnamedTree }.map { Array(DatabaseKind.database(in: $0).name.utf8) })
+      trees.filter { $0 != DumpFormat.unnamedTree }.map { Array(Self.database(in: $0).name.utf8) })
     try checkNamesDiffer()
     for tree in trees {
       try checkName(of: tree, snapshot)
-      let (name, kind) = DatabaseKind.database(in: tree)
+      let (name, kind) = Self.database(in: tree)
       try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
         try count(key: key.byteCount, value: value.byteCount, name, kind)
         progress(entries)
@@ -41,7 +41,7 @@ struct DumpExport {
     }
     var written: UInt64 = 0
     for tree in trees {
-      let (name, kind) = DatabaseKind.database(in: tree)
+      let (name, kind) = Self.database(in: tree)
       writer.beginSection(name: tree == DumpFormat.unnamedTree ? nil : name, kind: kind)
       try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
         try writer.add(key)
@@ -53,9 +53,15 @@ struct DumpExport {
     }
   }
 
+  /// The name in the dump.
+  private static func database(in tree: String) -> (name: String, kind: DatabaseKind) {
+    let (name, kind) = DatabaseKind.database(in: tree)
+    return (name == DumpFormat.separateDefault ? DumpFormat.unnamedTree : name, kind)
+  }
+
   /// A command line cannot contain the suffix of a tree with flags. Reading a missing tree reports it.
   private static func trees(named name: String, among trees: [String]) -> [String] {
-    let found = trees.filter { DatabaseKind.database(in: $0).name.utf8.elementsEqual(name.utf8) }
+    let found = trees.filter { database(in: $0).name.utf8.elementsEqual(name.utf8) }
     return found.isEmpty ? [name] : found
   }
 
@@ -64,7 +70,7 @@ struct DumpExport {
     of tree: String, in snapshot: borrowing ReadTransaction, _ databases: Set<[UInt8]>,
     _ visit: (RawSpan, RawSpan) throws -> Void
   ) throws {
-    let (name, kind) = DatabaseKind.database(in: tree)
+    let (name, kind) = Self.database(in: tree)
     var previous: DatabaseKind.Entry?
     var entries = try snapshot.tree(tree).entries()
     while let entry = try entries.next() {
@@ -121,7 +127,7 @@ struct DumpExport {
 
   private func checkName(of tree: String, _ snapshot: borrowing ReadTransaction) throws {
     guard tree != DumpFormat.unnamedTree else { return }
-    let name = DatabaseKind.database(in: tree).name
+    let name = Self.database(in: tree).name
     let bytes = Array(name.utf8)
     guard 1...DumpFormat.lmdbKeyMax ~= bytes.count, !bytes.contains(where: "\0\r\n".utf8.contains) else {
       throw DumpError(

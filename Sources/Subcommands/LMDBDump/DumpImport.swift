@@ -13,6 +13,8 @@ struct DumpImport {
   private var names: Set<[UInt8]> = []
   /// The trees of the file, including those of earlier sections.
   private var trees: Set<[UInt8]> = []
+  private var isNewFile = false
+  private var separatesDefault: Bool { trees.contains(Array(DumpFormat.separateDefaultMark.utf8)) }
 
   init(_ reader: DumpReader, progress: @escaping (_ entries: UInt64) -> Void) {
     self.reader = reader
@@ -39,6 +41,7 @@ struct DumpImport {
   /// Imports the whole dump in one update, so that a failure changes nothing. Any of `losses` is one, unless `acceptsLoss`.
   mutating func run(into database: Database, acceptsLoss: Bool = false) throws {
     trees = try Self.trees(of: database)
+    isNewFile = trees.isEmpty
     // An earlier import of the unnamed database may have left records of this dump's databases.
     let hadUnnamed = trees.contains(Array(DumpFormat.unnamedTree.utf8))
     try database.update(.durable) { update in
@@ -59,7 +62,12 @@ struct DumpImport {
 
   private mutating func load(_ section: DumpReader.Section, _ update: borrowing Update) throws {
     if let name = section.name { names.insert(Array(name.utf8)) } else { hasUnnamed = true }
-    if hasUnnamed, names.contains(Array(DumpFormat.unnamedTree.utf8)) {
+    let sharesTree = hasUnnamed && names.contains(Array(DumpFormat.unnamedTree.utf8))
+    // Programs of an older file may know the unnamed database as `default`, so only a new file can separate the two.
+    if sharesTree, isNewFile, section.name != nil { trees.insert(Array(DumpFormat.separateDefaultMark.utf8)) }
+    if separatesDefault {
+      _ = try update.tree(DumpFormat.separateDefaultMark)
+    } else if sharesTree {
       throw DumpError(
         line: reader.line,
         "the unnamed database and the database '\(DumpFormat.unnamedTree)' would share one tree: "
@@ -89,13 +97,14 @@ struct DumpImport {
   /// A name stands for one tree only, whatever its flags.
   private mutating func claimTree(for section: DumpReader.Section) throws(DumpError) -> String {
     let (name, kind) = (section.name ?? DumpFormat.unnamedTree, section.kind)
-    guard kind == .plain || name != DumpFormat.unnamedTree else {
+    let stem = section.name == DumpFormat.unnamedTree && separatesDefault ? DumpFormat.separateDefault : name
+    guard kind == .plain || stem != DumpFormat.unnamedTree else {
       throw DumpError(
         line: reader.line,
         "the tree '\(name)' cannot have \(kind.hasIntegers ? Self.flags(of: kind) : "duplicates"): "
           + "give the database another name in a database= line of the dump")
     }
-    for other in DatabaseKind.allCases where other != kind && trees.contains(Array(other.tree(for: name).utf8)) {
+    for other in DatabaseKind.allCases where other != kind && trees.contains(Array(other.tree(for: stem).utf8)) {
       let difference =
         kind.hasIntegers || other.hasIntegers
         ? "with \(Self.flags(of: other)), but the dump has \(Self.flags(of: kind))"
@@ -103,7 +112,7 @@ struct DumpImport {
       throw DumpError(
         line: reader.line, "the tree '\(name)' exists \(difference): change the name in the dump's database= line")
     }
-    let tree = kind.tree(for: name)
+    let tree = kind.tree(for: stem)
     trees.insert(Array(tree.utf8))
     return tree
   }
