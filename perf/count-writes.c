@@ -103,7 +103,7 @@ int main(int argc, char **argv) {
   snapshot_count = atoi(argv[2]);
   CHECK(snapshot_count <= SNAPSHOTS_MAX);
   /* Valgrind cannot map the default of 1 TiB. */
-  nt_options options = {sizeof options, NT_CREATE, 1 << 30};
+  nt_options options = {sizeof options, NT_CREATE | NT_MANUAL_SYNC, 1 << 30};
   OK(nt_open("db", &options, &db));
   nt_txn *txn = begin(db, NT_WRITE);
   for (int i = 0; i < RECORDS; i++) put(txn, i, NT_APPEND);

@@ -10,6 +10,13 @@ var timedWait_ns: UInt64 { 100_000_000 }
 
 @c @implementation public func nt_abi_version() -> UInt32 { UInt32(NT_ABI_VERSION) }
 
+/// Unsafe: the header requires `nt_on_warning` to precede concurrent opens.
+nonisolated(unsafe) private var warningHandler: (@convention(c) (UnsafePointer<CChar>?) -> Void)?
+
+@c @implementation public func nt_on_warning(_ handler: (@convention(c) (UnsafePointer<CChar>?) -> Void)?) {
+  warningHandler = handler
+}
+
 @c @implementation public func nt_open(
   _ path: UnsafePointer<CChar>?, _ options: UnsafePointer<nt_options>?, _ db: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
@@ -61,6 +68,7 @@ private func makeHandle(
 extension DatabaseOptions {
   fileprivate init(_ options: UnsafePointer<nt_options>?) throws(Failure) {
     self.init()
+    if let warningHandler { warn = { warningHandler($0.systemBytes) } }
     guard let options else { return }
     let bytes = UnsafeRawBufferPointer(start: options, count: try checkSize(of: options))
     guard bytes[MemoryLayout<nt_options>.size...].allSatisfy({ $0 == 0 }) else {
@@ -68,13 +76,14 @@ extension DatabaseOptions {
     }
     let flags = try Flags(
       options.pointee.flags,
-      allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS | NT_NO_WARMING)
+      allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS | NT_NO_WARMING | NT_MANUAL_SYNC)
     shared = flags.hasAny(NT_SHARED | NT_TAKE_TURNS)
     takesTurns = flags.hasAny(NT_TAKE_TURNS)
     immutable = flags.hasAny(NT_IMMUTABLE)
     readOnly = flags.hasAny(NT_READ_ONLY | NT_IMMUTABLE)
     create = flags.hasAny(NT_CREATE)
     warmsCache = !flags.hasAny(NT_NO_WARMING)
+    if flags.hasAny(NT_MANUAL_SYNC) { syncInterval = nil }
     // No file has more than 2³¹ pages of 64 KiB.
     if options.pointee.max_bytes != 0 { reservation = min(options.pointee.max_bytes, 1 << 47) }
   }

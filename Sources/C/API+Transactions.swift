@@ -23,7 +23,7 @@ import Synchronization
 @inline(__always) private func beginRead(_ handle: DatabasePointer) throws(Failure) -> TransactionPointer {
   let transaction = try handle.takeReadTransaction()
   // Every transaction of the pool has a reader.
-  let snapshot = transaction.pointee.reader.unsafelyUnwrapped.pin()
+  let snapshot = transaction.pointee.reader.unsafelyUnwrapped.pinAtPath()
   transaction.pointee.snapshot = snapshot
   transaction.pointee.id = snapshot.transaction
   if _slowPath(transaction.pointee.id == 0) { try abandonRead(transaction) }
@@ -42,21 +42,21 @@ private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failur
   try handle.checkWritable()
   try engine { () throws(DatabaseError) in try handle.pointee.database.checkOutsideUpdate() }
   handle.pointee.writes.add(1, ordering: .relaxed)
-  handle.pointee.writeTurn.lock()
+  let durability: Durability = flags.hasAny(NT_NO_SYNC) ? .published : .durable
   let write: OpenWrite
   let end_ns = flags.hasAny(NT_TIMED) ? monotonicNanoseconds() + timedWait_ns : .max
-  do { write = try handle.pointee.database.beginWrite(turnBy_ns: end_ns) } catch {
-    endTurn(handle)
+  do { write = try handle.pointee.database.beginWrite(durability, turnBy_ns: end_ns) } catch {
+    handle.pointee.writes.subtract(1, ordering: .releasing)
     guard case .inUse(let path) = error else { throw Failure(error) }
     throw Failure(
       NT_BUSY,
-      "cannot write to \(path): it is open immutable, or has a writer that does not take turns, or this thread has a write "
-        + "transaction through another open. Close that first")
+      "cannot write to \(path): it is open immutable, or in a reader that may not write to its -shm file, or has a writer "
+        + "that does not take turns, or this thread has a write transaction through another open. Close that first")
   }
   let transaction = handle.pointee.writer
   transaction.pointee.write = write
   transaction.pointee.id = write.transaction
-  transaction.pointee.durability = flags.hasAny(NT_NO_SYNC) ? .published : .durable
+  transaction.pointee.durability = durability
   transaction.pointee.hasLent = false
   return transaction
 }
@@ -78,14 +78,11 @@ private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failur
 @inline(never) private func endWrite(_ transaction: TransactionPointer, commits: Bool) throws(Failure) {
   guard let write = transaction.pointee.write.take() else { throw .ended }
   transaction.releaseResults()
-  defer { endTurn(transaction.pointee.owner) }
+  // The next writer reuses `transaction` as soon as this one has published.
+  let (handle, durability) = (transaction.pointee.owner, transaction.pointee.durability)
+  defer { handle.pointee.writes.subtract(1, ordering: .releasing) }
   guard commits else { return write.abort() }
-  try engine { () throws(DatabaseError) in try write.commit(transaction.pointee.durability) }
-}
-
-private func endTurn(_ handle: DatabasePointer) {
-  handle.pointee.writeTurn.unlock()
-  handle.pointee.writes.subtract(1, ordering: .releasing)
+  try engine { () throws(DatabaseError) in try handle.pointee.database.complete(try write.commit(durability)) }
 }
 
 @c @implementation public func nt_txn_id(_ txn: OpaquePointer?) -> UInt64 {

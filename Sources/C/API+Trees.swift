@@ -71,8 +71,9 @@ private func exists(_ name: String, in transaction: TransactionPointer) throws(F
   status { () throws(Failure) in
     let transaction = try TransactionPointer(checking: txn)
     let write = try transaction.beginEdit()
-    guard let place = try transaction.place(of: transaction.tree(tree), write) else { return NT_OK }
-    try engine { () throws(DatabaseError) in try write.deleteAll(in: place) }
+    let tree = transaction.tree(tree)
+    guard let place = try transaction.place(of: tree, write) else { return NT_OK }
+    try engine { () throws(DatabaseError) in try write.deleteAll(in: place, named: tree.pointee.name) }
     return NT_OK
   }
 }

@@ -3,7 +3,6 @@
 import CNeedletailAPI
 import NeedletailBackend
 import NeedletailLocal
-import NeedletailThreads
 import Synchronization
 
 typealias DatabasePointer = UnsafeMutablePointer<DatabaseHandle>
@@ -16,10 +15,7 @@ struct DatabaseHandle: ~Copyable {
   let local: UnsafeMutablePointer<LocalSource>?
   let trees: TreeRegistry
   let readers = ReaderPool { $0.assumingMemoryBound(to: Transaction.self).destroy() }
-  /// Held from the start of a write transaction until its sync has ended. The next transaction therefore sees no
-  /// durable commit that a crash could still undo.
-  let writeTurn = Lock()
-  /// Reused by every write transaction, under `writeTurn`.
+  /// Reused by every write transaction, under the writer's role.
   let writer: TransactionPointer
   /// Write transactions that are open, waiting or syncing.
   let writes = Atomic(0)

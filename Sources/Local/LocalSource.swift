@@ -3,7 +3,6 @@
 import Glibc
 import NeedletailBackend
 import NeedletailThreads
-import Synchronization
 
 /// Any number of threads may use it, each with a reader of its own.
 package struct LocalSource: ~Copyable, Sendable {
@@ -16,7 +15,6 @@ package struct LocalSource: ~Copyable, Sendable {
   private let dataDirectory: String
   private let status: SharedStatus
   private let maxStaleness_ns: UInt64?
-  private let nextPathCheck_ns = Atomic<UInt64>(0)
 
   /// Throws unless a replica has served since all processes closed the file. The store may be stale.
   package static func open(dataDirectory: String, maxStaleness_ns: UInt64?) throws(LocalStoreError) -> LocalSource {
@@ -40,7 +38,7 @@ package struct LocalSource: ~Copyable, Sendable {
       throw .unavailable(dataDirectory: dataDirectory)
     }
     var options = DatabaseOptions()
-    (options.readOnly, options.shared, options.mustParticipate) = (true, true, true)
+    (options.readOnly, options.shared, options.mustParticipate, options.triesReplacement) = (true, true, true, false)
     do { return try Database.open(path, options) } catch {
       switch error {
       case .io(_, ENOENT, _), .inUse: throw .unavailable(dataDirectory: dataDirectory)
@@ -69,23 +67,12 @@ package struct LocalSource: ~Copyable, Sendable {
       let now_ns = bootNanoseconds()
       // A time in the future comes from another time namespace, and proves nothing.
       let age_ns = confirmedAt_ns == 0 || confirmedAt_ns > now_ns ? .max : now_ns &- confirmedAt_ns
-      let snapshot = reader.pin()
+      let snapshot = reader.pinAtPath()
       try engine { () throws(DatabaseError) in try snapshot.checkOpen() }
-      // The pin keeps the file open during the check. The next pin reports its result.
-      if _slowPath(age_ns > 3 * Self.second_ns), checkPathIfDue(now_ns: now_ns) { continue }
       guard _fastPath(status.available == available) else { continue }
       guard _fastPath(available != 0) else { throw .unavailable(dataDirectory: dataDirectory) }
       if _slowPath(view?.transaction != snapshot.transaction) { view = try LocalView(snapshot) }
       return age_ns
     }
-  }
-
-  /// A replica in a new directory cannot notify the readers of the deleted one, so they look for it once a second.
-  @inline(never) private func checkPathIfDue(now_ns: UInt64) -> Bool {
-    guard now_ns >= nextPathCheck_ns.load(ordering: .relaxed) else { return false }
-    database.checkSharedPath()
-    // Counted from the end, so that a slow check is not due again at once.
-    nextPathCheck_ns.store(bootNanoseconds() + Self.second_ns, ordering: .relaxed)
-    return true
   }
 }

@@ -99,7 +99,7 @@ package final class SnapshotStream {
   ) throws(SnapshotError) {
     do { reader = try database.makeReader() } catch { throw .database(error) }
     self.database = database
-    view = reader.pin()
+    view = reader.pinAtPath()
     raw = .allocate(byteCount: SnapshotFrame.rawMax, alignment: 64)
     stored = .allocate(
       byteCount: SnapshotFrame.headerSize + Compressor.bound(SnapshotFrame.rawMax), alignment: 64)

@@ -31,7 +31,7 @@ public struct DoubleKey: TableKey, Hashable, Comparable, ExpressibleByFloatLiter
 
   /// Reads 8 bytes. Throws for a negative zero, and for any NaN but the one that `encode(to:)` writes.
   public init(from decoder: inout KeyDecoder) throws {
-    ordered = try UInt64(from: &decoder)
+    ordered = UInt64(bigEndian: try decoder.takeFixed(.float, 8).loadUnaligned(as: UInt64.self))
     guard self == Self(value) else { throw Malformed("the number is a negative zero or an unusual NaN") }
   }
 }
@@ -65,7 +65,7 @@ public struct FloatKey: TableKey, Hashable, Comparable, ExpressibleByFloatLitera
 
   /// Reads 4 bytes. Throws for a negative zero, and for any NaN but the one that `encode(to:)` writes.
   public init(from decoder: inout KeyDecoder) throws {
-    ordered = try UInt32(from: &decoder)
+    ordered = UInt32(bigEndian: try decoder.takeFixed(.float, 4).loadUnaligned(as: UInt32.self))
     guard self == Self(value) else { throw Malformed("the number is a negative zero or an unusual NaN") }
   }
 }

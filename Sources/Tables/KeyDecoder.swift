@@ -14,11 +14,14 @@ public struct KeyDecoder: ~Copyable {
   @usableFromInline private(set) var terminatedPart: Int?
   /// In a second pass, where the last part begins.
   private let lastPart: Int?
-  /// For the test of a key type. An integer is seldom UTF-8, and that error would hide the parts that follow.
-  let acceptsAnyString: Bool
+  /// Receives the parts that the key's type asks for, for the check of that type.
+  @usableFromInline let trace: UnsafeMutablePointer<KeyLayout>?
+  /// An integer is seldom UTF-8, and that error would hide the parts that follow from the trace.
+  var acceptsAnyString: Bool { trace != nil }
 
-  @usableFromInline init(_ bytes: UnsafeRawBufferPointer, lastPart: Int? = nil, acceptsAnyString: Bool) {
-    (self.bytes, self.lastPart, self.acceptsAnyString) = (bytes, lastPart, acceptsAnyString)
+  @usableFromInline init(_ bytes: UnsafeRawBufferPointer, lastPart: Int? = nil, trace: UnsafeMutablePointer<KeyLayout>?)
+  {
+    (self.bytes, self.lastPart, self.trace) = (bytes, lastPart, trace)
   }
 
   /// Returns the key that a table stores as `bytes`. Throws if they are not an encoding of `type`.
@@ -26,10 +29,12 @@ public struct KeyDecoder: ~Copyable {
     try bytes.withUnsafeBytes { try decode($0) }
   }
 
-  @inlinable static func decode<Key: TableKey>(_ bytes: UnsafeRawBufferPointer, acceptsAnyString: Bool = false) throws
+  @inlinable static func decode<Key: TableKey>(
+    _ bytes: UnsafeRawBufferPointer, trace: UnsafeMutablePointer<KeyLayout>? = nil
+  ) throws
     -> Key
   {
-    var decoder = KeyDecoder(bytes, acceptsAnyString: acceptsAnyString)
+    var decoder = KeyDecoder(bytes, trace: trace)
     var failure: (any Error)?
     do {
       let key = try Key(from: &decoder)
@@ -38,7 +43,8 @@ public struct KeyDecoder: ~Copyable {
       guard decoder.terminatedPart != nil else { throw error }
       failure = error
     }
-    var second = KeyDecoder(bytes, lastPart: decoder.terminatedPart, acceptsAnyString: acceptsAnyString)
+    trace?.pointee.removeAll()
+    var second = KeyDecoder(bytes, lastPart: decoder.terminatedPart, trace: trace)
     do { return try second.finish(try Key(from: &second)) } catch { throw failure ?? error }
   }
 
@@ -51,7 +57,15 @@ public struct KeyDecoder: ~Copyable {
     guard offset == bytes.count else { throw WrongParts("the key has \(bytes.count - offset) bytes too many") }
   }
 
-  @usableFromInline mutating func takeFixed(_ count: Int) throws(WrongParts) -> UnsafeRawBufferPointer {
+  @inlinable @inline(__always)
+  mutating func takeFixed(_ kind: @autoclosure () -> KeyLayout.Kind, _ count: Int) throws(WrongParts)
+    -> UnsafeRawBufferPointer
+  {
+    if let trace { trace.pointee.append(kind(), count) }
+    return try take(count)
+  }
+
+  @usableFromInline mutating func take(_ count: Int) throws(WrongParts) -> UnsafeRawBufferPointer {
     try beginPart()
     guard count <= bytes.count - offset else { throw WrongParts("the key ends inside a part of \(count) bytes") }
     offset += count
@@ -60,6 +74,7 @@ public struct KeyDecoder: ~Copyable {
 
   /// Calls `body` with the bytes of the next string or byte array.
   @inline(__always) mutating func takeVariable<R>(_ body: (UnsafeRawBufferPointer) throws -> R) throws -> R {
+    trace?.pointee.append(.bytes, 0)
     try beginPart()
     let start = offset
     guard start != lastPart, let (end, isEscaped) = terminator() else {
@@ -69,6 +84,26 @@ public struct KeyDecoder: ~Copyable {
     (offset, terminatedPart) = (end + 2, start)
     let part = UnsafeRawBufferPointer(rebasing: bytes[start..<end])
     return try isEscaped ? Self.unescaped(part).withUnsafeBytes(body) : body(part)
+  }
+
+  /// Whether `key` can be divided into these parts.
+  static func key(_ key: UnsafeRawBufferPointer, has parts: [KeyLayout.Part]) -> Bool {
+    var decoder = KeyDecoder(key, trace: nil)
+    do {
+      for (i, part) in parts.enumerated() {
+        if part.kind != .bytes {
+          _ = try decoder.take(part.size)
+        } else if i == parts.count - 1 {
+          return !decoder.isClosed
+        } else {
+          try decoder.takeVariable { _ in }
+        }
+      }
+      try decoder.checkEnd()
+    } catch {
+      return false
+    }
+    return true
   }
 
   private mutating func beginPart() throws(WrongParts) {

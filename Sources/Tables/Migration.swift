@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import NeedletailBackend
+import Synchronization
 
 /// A named change of a database's tables, for `Database.migrate(_:)`.
 public struct Migration: Sendable {
@@ -27,7 +28,8 @@ public struct MigrationError: Error, CustomStringConvertible, LocalizedError {
   public struct Kind: Hashable, Sendable {
     private let name: String
 
-    /// The database has run a migration that the list lacks, usually because a newer program has used it.
+    /// The database has run a migration that the list lacks, usually because a newer program has used it. A write before
+    /// any call of `migrate` counts as an empty list.
     public static let unknown = Kind(name: "unknown")
     /// A name is empty, or is in the list twice.
     public static let invalidName = Kind(name: "invalidName")
@@ -42,8 +44,8 @@ public struct MigrationError: Error, CustomStringConvertible, LocalizedError {
   public var description: String {
     let list = names.map(\.debugDescription).joined(separator: ", ")
     return kind == .unknown
-      ? "the database has run migrations that this program does not know: \(list); use the newer program that has run "
-        + "them, or restore a backup from before"
+      ? "the database has run migrations that this program does not know: \(list); pass them to `migrate` before writing, "
+        + "use the newer program that has run them, or restore a backup from before"
       : "invalid migration name \(list): each migration needs a name of its own that is not empty"
   }
 
@@ -68,6 +70,7 @@ extension Database {
       throw MigrationError(kind: .invalidName, names: [migration.name])
     }
     let applied = try read { try $0.appliedMigrations(of: known) }
+    hasMigrated.store(true, ordering: .relaxed)
     return try migrations.filter { migration in
       let name = [UInt8](migration.name.utf8)
       guard !applied.contains(name) else { return false }
@@ -79,6 +82,14 @@ extension Database {
         return true
       }
     }.map(\.name)
+  }
+}
+
+extension Update {
+  /// A program that has not called `migrate` knows no migration. It could drop the fields that one has added to a row.
+  func checkMigrations(beforeWriting table: String) throws {
+    guard !hasMigrated, table != Migration.applied.name, try existingTree(Migration.applied.name) != nil else { return }
+    _ = try appliedMigrations(of: [])
   }
 }
 

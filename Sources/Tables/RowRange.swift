@@ -49,8 +49,10 @@ import NeedletailBackend
     return self
   }
 
-  func count(_ table: String, in transaction: borrowing some TableReader & ~Copyable & ~Escapable) throws -> Int {
-    guard let tree = try transaction._tree(named: table).slice else { return 0 }
+  func count<Key, Value>(
+    _ table: Table<Key, Value>, in transaction: borrowing some TableReader & ~Copyable & ~Escapable
+  ) throws -> Int {
+    guard let tree = try transaction._tree(named: table.name, Key.self).slice else { return 0 }
     return try withBounds { lower, upper in
       let (start, end) = (try tree.rank(lower), try upper.map(tree.rank) ?? tree.count())
       return start < end ? Int(clamping: end - start) : 0
@@ -68,11 +70,12 @@ import NeedletailBackend
 
   /// Calls `body` with each stored key and value. It may edit the table, after which it must not use its arguments.
   @usableFromInline consuming func scan(
-    _ table: String, in transaction: borrowing some TableReader & ~Copyable & ~Escapable, readsValues: Bool = true,
+    _ table: String, _ type: any TableKey.Type, in transaction: borrowing some TableReader & ~Copyable & ~Escapable,
+    readsValues: Bool = true,
     _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws -> Void
   ) throws {
     var isResumed = false
-    while limit > 0, let tree = try transaction._tree(named: table).slice {
+    while limit > 0, let tree = try transaction._tree(named: table, type).slice {
       let edits = transaction._edits
       var scan = BoundedScan(tree, reversed: reversed)
       scan.readsValues = readsValues

@@ -7,7 +7,7 @@
 /// ```
 ///
 /// A table is the engine's tree of the same name. The first `put` creates it, and until then it reads as empty. The file
-/// does not record the types, so all programs that use a table must declare the same ones.
+/// records the parts of its keys, and calls with another key type throw `TableError`. It does not record the value type.
 public struct Table<Key: TableKey, Value: Sendable>: Sendable {
   /// A key and its value, copied from the database.
   public typealias Row = (key: Key, value: Value)

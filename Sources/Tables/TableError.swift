@@ -11,7 +11,7 @@ public struct TableError: Error, CustomStringConvertible {
 
     /// The encoded key is empty, or has more than 16 MiB.
     public static let keyLength = Kind(name: "keyLength")
-    /// A stored key is not an encoding of the table's key type.
+    /// A stored key is not an encoding of the table's key type, or was written with other parts.
     public static let keyDecoding = Kind(name: "keyDecoding")
     /// The codec has rejected a stored value.
     public static let valueDecoding = Kind(name: "valueDecoding")
@@ -27,7 +27,7 @@ public struct TableError: Error, CustomStringConvertible {
   public let key: [UInt8]
   /// The cause, such as a `DecodingError`.
   public let underlying: any Error
-  /// The key type of a rejected `put` or deletion.
+  /// The key type of a rejected call.
   private var rejectedType: String?
 
   @usableFromInline init(_ kind: Kind, _ table: String, _ key: [UInt8], _ underlying: any Error) {
@@ -44,7 +44,7 @@ public struct TableError: Error, CustomStringConvertible {
     let problem =
       switch (kind, rejectedType) {
       case (_, let type?):
-        "cannot write with the key type \(type), because stored keys such as \(quotedKey) have another type; declare the "
+        "cannot use the key type \(type), because stored keys such as \(quotedKey) have another type; declare the "
           + "type that wrote the table, or migrate: rename the table and copy its rows back, or delete each row before you "
           + "put its replacement"
       case (.keyDecoding, _):

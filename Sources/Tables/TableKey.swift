@@ -94,7 +94,7 @@ extension UUID: TableKey {
 
   /// Reads 16 bytes.
   public init(from decoder: inout KeyDecoder) throws {
-    self.init(uuid: try decoder.takeFixed(16).loadUnaligned(as: uuid_t.self))
+    self.init(uuid: try decoder.takeFixed(.uuid, 16).loadUnaligned(as: uuid_t.self))
   }
 }
 
@@ -107,7 +107,8 @@ extension TableKey where Self: FixedWidthInteger & BitwiseCopyable {
 
   /// Reads an integer of this type's width.
   @inlinable public init(from decoder: inout KeyDecoder) throws {
-    self = Self(bigEndian: try decoder.takeFixed(MemoryLayout<Self>.size).loadUnaligned(as: Self.self)) ^ .min
+    let bytes = try decoder.takeFixed(Self.isSigned ? .signed : .unsigned, MemoryLayout<Self>.size)
+    self = Self(bigEndian: bytes.loadUnaligned(as: Self.self)) ^ .min
   }
 }
 

@@ -39,7 +39,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
 
   @inlinable func keys<Key, Value>(_ table: Table<Key, Value>, _ range: RowRange) throws -> [Key] {
     var keys: [Key] = []
-    try range.scan(table.name, in: self, readsValues: false) { key, _ in keys.append(try table.key(key)) }
+    try range.scan(table.name, Key.self, in: self, readsValues: false) { key, _ in keys.append(try table.key(key)) }
     return keys
   }
 
@@ -47,7 +47,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
   @_disfavoredOverload public func count<Key, Value>(in table: Table<Key, Value>, from: Key? = nil, to: Key? = nil)
     throws -> Int
   {
-    try RowRange(from: from, to: to).count(table.name, in: self)
+    try RowRange(from: from, to: to).count(table, in: self)
   }
 
   /// Returns the number of rows whose keys have `prefix` as their first part, and a second part from `from` (inclusive)
@@ -55,18 +55,18 @@ extension TableReader where Self: ~Copyable & ~Escapable {
   public func count<First, Second, Value>(
     in table: Table<Pair<First, Second>, Value>, prefix: First, from: Second? = nil, to: Second? = nil
   ) throws -> Int {
-    try RowRange(first: prefix, from: from, to: to).count(table.name, in: self)
+    try RowRange(first: prefix, from: from, to: to).count(table, in: self)
   }
 
   /// The same for keys of three parts. `from` and `to` bound the middle part.
   @_disfavoredOverload public func count<First, Second, Third, Value>(
     in table: Table<Pair<First, Pair<Second, Third>>, Value>, prefix: First, from: Second? = nil, to: Second? = nil
   ) throws -> Int {
-    try RowRange(first: prefix, secondFrom: from, to: to).count(table.name, in: self)
+    try RowRange(first: prefix, secondFrom: from, to: to).count(table, in: self)
   }
 
   /// Returns the number of rows whose keys begin with the bytes of `prefix`. O(log n).
   public func count<Key: Collection, Value>(in table: Table<Key, Value>, prefix: Key) throws -> Int {
-    try RowRange(prefix: prefix).count(table.name, in: self)
+    try RowRange(prefix: prefix).count(table, in: self)
   }
 }

@@ -110,14 +110,14 @@ extension TableReader where Self: ~Copyable & ~Escapable {
 
   @inlinable func rows<Key, Value>(_ table: Table<Key, Value>, _ range: RowRange) throws -> [(key: Key, value: Value)] {
     var rows: [(key: Key, value: Value)] = []
-    try range.scan(table.name, in: self) { rows.append(try table.row(key: $0, value: $1)) }
+    try range.scan(table.name, Key.self, in: self) { rows.append(try table.row(key: $0, value: $1)) }
     return rows
   }
 
   @inlinable func forEach<Key, Value>(
     _ table: Table<Key, Value>, _ range: RowRange, _ body: (Key, Value) throws -> Void
   ) throws {
-    try range.scan(table.name, in: self) {
+    try range.scan(table.name, Key.self, in: self) {
       let row = try table.row(key: $0, value: $1)
       try body(row.key, row.value)
     }

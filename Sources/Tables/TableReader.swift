@@ -8,8 +8,9 @@ import NeedletailBackend
 /// declare further conformances.
 public protocol TableReader: ~Copyable, ~Escapable {
   /// Saves a get the copies of a `_TableTree`.
-  func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer?
-  func _tree(named name: String) throws(DatabaseError) -> _TableTree
+  func _value(of key: inout KeyEncoder, _ type: any TableKey.Type, in table: String) throws -> UnsafeRawBufferPointer?
+  /// Both calls throw if the table's keys have another type.
+  func _tree(named name: String, _ type: any TableKey.Type) throws -> _TableTree
   /// A `_TableTree` and its values are valid while this number is unchanged.
   var _edits: UInt64 { get }
 }
@@ -22,21 +23,33 @@ public struct _TableTree {
 
 // swift-format-ignore: AllPublicDeclarationsHaveDocumentation
 extension ReadTransaction: TableReader {
-  public func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer? {
-    try key.withKey(in: table) { try get($0, inTree: table) }
+  public func _value(of key: inout KeyEncoder, _ type: any TableKey.Type, in table: String) throws
+    -> UnsafeRawBufferPointer?
+  {
+    try key.withKey(in: table) { key in
+      try get(key, inTree: table, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, table, $0, $1) }
+    }
   }
 
-  public func _tree(named name: String) throws(DatabaseError) -> _TableTree { .init(slice: try slice(named: name)) }
+  public func _tree(named name: String, _ type: any TableKey.Type) throws -> _TableTree {
+    .init(slice: try slice(named: name, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, name, $0, $1) })
+  }
+
   public var _edits: UInt64 { 0 }
 }
 
 // swift-format-ignore: AllPublicDeclarationsHaveDocumentation
 extension Update: TableReader {
-  public func _value(of key: inout KeyEncoder, in table: String) throws -> UnsafeRawBufferPointer? {
-    try key.withKey(in: table) { try slice(named: table)?.get($0) }
+  public func _value(of key: inout KeyEncoder, _ type: any TableKey.Type, in table: String) throws
+    -> UnsafeRawBufferPointer?
+  {
+    try key.withKey(in: table) { try _tree(named: table, type).slice?.get($0) }
   }
 
-  public func _tree(named name: String) throws(DatabaseError) -> _TableTree { .init(slice: try slice(named: name)) }
+  public func _tree(named name: String, _ type: any TableKey.Type) throws -> _TableTree {
+    .init(slice: try slice(named: name, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, name, $0, $1) })
+  }
+
   public var _edits: UInt64 { edits }
 }
 
@@ -45,7 +58,7 @@ extension TableReader where Self: ~Copyable & ~Escapable {
   @inlinable public func get<Key, Value>(_ key: Key, in table: Table<Key, Value>) throws -> Value? {
     var encoder = KeyEncoder()
     key.encode(to: &encoder)
-    guard let value = try _value(of: &encoder, in: table.name) else { return nil }
+    guard let value = try _value(of: &encoder, Key.self, in: table.name) else { return nil }
     do { return try table.codec.decode(value.bytes) } catch {
       throw TableError(.valueDecoding, table.name, encoder.bytes(), error)
     }
@@ -55,12 +68,12 @@ extension TableReader where Self: ~Copyable & ~Escapable {
   public func contains<Key, Value>(_ key: Key, in table: Table<Key, Value>) throws -> Bool {
     var encoder = KeyEncoder()
     key.encode(to: &encoder)
-    let tree = try _tree(named: table.name).slice
+    let tree = try _tree(named: table.name, Key.self).slice
     return try encoder.withKey(in: table.name) { try tree?.contains($0) ?? false }
   }
 
   /// Returns the number of rows, without reading them.
   public func count<Key, Value>(in table: Table<Key, Value>) throws -> Int {
-    Int(clamping: try _tree(named: table.name).slice?.count() ?? 0)
+    Int(clamping: try _tree(named: table.name, Key.self).slice?.count() ?? 0)
   }
 }

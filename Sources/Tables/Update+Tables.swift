@@ -6,7 +6,8 @@ extension Update {
   /// Inserts or replaces the row for `key`, and creates the table if it does not exist. O(log n).
   ///
   /// Throws `TableError` or `DatabaseError`, and then leaves the row unchanged. The error is of the kind `keyDecoding` if
-  /// the table's keys were evidently written with other parts than `Key` has.
+  /// the table's keys were written with other parts than `Key` has. Like all edits of tables, it throws `MigrationError`
+  /// if the database has run migrations, and `migrate` has not been called on it.
   public func put<Key, Value>(_ key: Key, _ value: Value, in table: Table<Key, Value>) throws {
     var encoder = KeyEncoder()
     key.encode(to: &encoder)
@@ -15,8 +16,8 @@ extension Update {
       do { bytes = try table.codec.encode(value) } catch {
         throw TableError(.valueEncoding, table.name, [UInt8](key), error)
       }
-      let tree = try tree(table.name)
-      try checkKeyType(of: table, in: tree)
+      let tree = try existingTree(table.name) ?? createTable(table.name)
+      try check(table, in: tree, for: .put)
       try put(key.bytes, bytes, in: tree)
     }
   }
@@ -24,30 +25,25 @@ extension Update {
   /// Inserts `key` into a table without values, such as an index.
   public func put<Key>(_ key: Key, in table: Table<Key, Void>) throws { try put(key, (), in: table) }
 
-  @inline(__always) private func checkKeyType<Key, Value>(of table: Table<Key, Value>, in tree: TreeName) throws {
-    guard mustTest(keyType: ObjectIdentifier(Key.self), in: tree) else { return }
-    try checkStoredKeys(of: table, in: tree)
-    notePassed(keyType: ObjectIdentifier(Key.self), in: tree)
+  @inline(__always) private func check<Key, Value>(_ table: Table<Key, Value>, in tree: TreeName, for use: KeyUse)
+    throws
+  {
+    if mustCheck(keyType: ObjectIdentifier(Key.self), for: use, in: tree) { try check(Key.self, table.name, tree, use) }
   }
 
-  /// Throws if neither the first nor the last stored key has the parts of `Key`. With keys of two types, the table could
-  /// not be listed with either.
-  @inline(never) private func checkStoredKeys<Key, Value>(of table: Table<Key, Value>, in tree: TreeName) throws {
-    var cursor = try entryCursor(in: tree)
-    var rejection: TableError?
-    for isLast in [false, true] {
-      // Damage elsewhere in the table does not concern this edit.
-      guard (try? isLast ? cursor.last() : cursor.first()) == true, let stored = try? cursor.key else { return }
-      do {
-        _ = try KeyDecoder.decode(stored, acceptsAnyString: true) as Key
-        return
-      } catch let error as WrongParts {
-        rejection = TableError(rejecting: Key.self, table.name, [UInt8](stored), error)
-      } catch {
-        return
-      }
+  @inline(never) private func check(_ type: any TableKey.Type, _ table: String, _ tree: TreeName, _ use: KeyUse) throws
+  {
+    try checkMigrations(beforeWriting: table)
+    try checkKeyType(ObjectIdentifier(type), for: use, in: tree) {
+      try KeyLayout.check(type, table, $0, $1)
+    } describe: {
+      KeyLayout.record(type, $0)
     }
-    if let rejection { throw rejection }
+  }
+
+  @inline(never) private func createTable(_ name: String) throws -> TreeName {
+    try checkMigrations(beforeWriting: name)
+    return try tree(name)
   }
 
   /// Deletes the row for `key`. Returns false if there was none. O(log n). Throws `TableError` or `DatabaseError`.
@@ -57,13 +53,14 @@ extension Update {
     key.encode(to: &encoder)
     return try encoder.withKey(in: table.name) { key in
       guard let tree = try existingTree(table.name) else { return false }
+      try check(table, in: tree, for: .delete)
       return try delete(key.bytes, in: tree)
     }
   }
 
   /// Deletes the rows with keys from `from` (inclusive) to `to` (exclusive), and returns their number. Nil means no bound.
   ///
-  /// Its cost depends on the number of pages, and not of rows. Throws `DatabaseError`, and tests the key type as `put` does.
+  /// Its cost depends on the number of pages, and not of rows. Throws `TableError` or `DatabaseError`.
   @discardableResult
   public func delete<Key, Value>(in table: Table<Key, Value>, from: Key?, to: Key?) throws -> Int {
     try delete(table, RowRange(from: from, to: to))
@@ -95,7 +92,7 @@ extension Update {
   /// Bounds of another type can select anything. All small `Int64` keys begin with the bytes of the `Int32` 0.
   private func delete<Key, Value>(_ table: Table<Key, Value>, _ range: RowRange) throws -> Int {
     guard let tree = try existingTree(table.name) else { return 0 }
-    try checkKeyType(of: table, in: tree)
+    try check(table, in: tree, for: .delete)
     return try range.withBounds { Int(clamping: try delete(lower: $0, upper: $1, in: tree)) }
   }
 }

@@ -43,7 +43,7 @@ struct AllocationTests {
 
     func check(_ database: Database) throws {
       try database.expectSound()
-      try database.update { update in
+      try database.update(.published) { update in
         for (name, entries) in trees {
           let tree = try update.tree(name)
           #expect(update.count(in: tree) == entries.count)
@@ -88,7 +88,9 @@ struct AllocationTests {
       let database = try open(path, pageSize: shape.pageSize, spills: shape.spills)
       defer { database.close() }
       var edits = before
-      let error = try failing(allocation: failures + 1) { try database.update { try edits.run(50, in: $0) } }
+      let error = try failing(allocation: failures + 1) {
+        try database.update(.published) { try edits.run(50, in: $0) }
+      }
       guard error != nil else {
         try edits.check(database)
         break
@@ -96,7 +98,7 @@ struct AllocationTests {
       failures += 1
       edits = before
       try edits.check(database)
-      try database.update { try edits.run(5, in: $0) }
+      try database.update(.published) { try edits.run(5, in: $0) }
       try edits.check(database)
     }
     #expect(failures >= 3, "seed \(seed)")
@@ -105,7 +107,7 @@ struct AllocationTests {
   @Test func anUpdateContinuesAfterAValueThatDidNotFit() throws {
     let directory = try TemporaryDirectory()
     let database = try open(directory.file("db"))
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       try update.put("key", "old", in: tree)
       let error = try failing(allocation: 1) { try update.put("key", String(repeating: "v", count: 9000), in: tree) }
@@ -121,7 +123,7 @@ struct AllocationTests {
     let directory = try TemporaryDirectory()
     let database = try open(directory.file("db"))
     let error = try failing(allocation: 2) {
-      try database.update { update in
+      try database.update(.published) { update in
         let tree = try update.tree("t")
         for i in 0..<500 { try? update.put("\(i)", String(repeating: "v", count: 1000), in: tree) }
       }
@@ -158,8 +160,10 @@ struct AllocationTests {
     let writers = try (0..<2).map { _ in try Database.open(directory.file("db"), options) }
     let reader = try Database.open(directory.file("db"), options)
     let value = [UInt8](repeating: 7, count: 1 << 20)
-    try writers[0].update { update in for i in 0..<UInt8(70) { try update.put([i], value, in: update.tree("t")) } }
-    try writers[1].update { try $0.put([70], value, in: $0.tree("t")) }
+    try writers[0].update(.published) { update in
+      for i in 0..<UInt8(70) { try update.put([i], value, in: update.tree("t")) }
+    }
+    try writers[1].update(.published) { try $0.put([70], value, in: $0.tree("t")) }
     for i in 0...UInt8(70) { #expect(try reader.read { try $0.tree("t").get([i])?.byteCount } == value.count) }
   }
 
@@ -168,7 +172,9 @@ struct AllocationTests {
     let database = try open(directory.file("db"), pageSize: 512)
     let value = [UInt8](repeating: 7, count: 64 << 20)
     // The value, the room for the batch's lists, and the bits.
-    let error = try failing(allocation: 3) { try database.update { try $0.put([1], value, in: $0.tree("t")) } }
+    let error = try failing(allocation: 3) {
+      try database.update(.published) { try $0.put([1], value, in: $0.tree("t")) }
+    }
     #expect(error?.description.hasPrefix("cannot allocate 65536 bytes within ") == true)
     #expect(database.statistics.fileBytes < 1 << 20)
     try database.update(.durable) { try $0.put([1], [2], in: $0.tree("t")) }

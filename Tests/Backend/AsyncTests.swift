@@ -15,7 +15,7 @@ struct AsyncTests {
   }
 
   private func entries(_ database: Database) throws -> UInt64 {
-    try database.update { update in update.count(in: try update.tree("t")) }
+    try database.update(.published) { update in update.count(in: try update.tree("t")) }
   }
 
   private func entriesAfterPowerCut(_ store: SimulatedPageStore) throws -> UInt64 {
@@ -31,7 +31,7 @@ struct AsyncTests {
   private func whileBusy<R>(_ database: Database, _ body: (Task<Void, any Error>) async -> R) async throws -> R {
     let (hasStarted, mayEnd) = (Guarded(false), Guarded(false))
     let task = Task {
-      try await database.updateAsync { update in
+      try await database.updateAsync(.published) { update in
         hasStarted.withLock { $0 = true }
         while !mayEnd.withLock({ $0 }) { usleep(100) }
         try update.put("busy", "v", in: update.tree("t"))
@@ -61,7 +61,7 @@ struct AsyncTests {
   @Test func syncAsyncMakesEarlierCommitsDurableWithoutWaitingForARunningUpdate() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
-    try await database.updateAsync { try $0.put("k", "v", in: $0.tree("t")) }
+    try await database.updateAsync(.published) { try $0.put("k", "v", in: $0.tree("t")) }
     try await whileBusy(database) { _ in await #expect(throws: Never.self) { try await database.syncAsync() } }
     #expect(try entriesAfterPowerCut(store) == 1)
   }
@@ -69,7 +69,7 @@ struct AsyncTests {
   @Test func anAsyncUpdateSurvivesPowerLossOnlyAfterSyncAsync() async throws {
     let store = SimulatedPageStore()
     let database = try open(store)
-    let result = try await database.updateAsync { update in
+    let result = try await database.updateAsync(.published) { update in
       try update.put("k", "v", in: update.tree("t"))
       return 7
     }
@@ -95,7 +95,7 @@ struct AsyncTests {
     let store = SimulatedPageStore()
     let database = try open(store)
     await #expect(throws: Abandoned.self) {
-      try await database.updateAsync { update in
+      try await database.updateAsync(.published) { update in
         try update.put("k", "v", in: update.tree("t"))
         throw Abandoned()
       }

@@ -9,7 +9,9 @@ struct ClosingTests {
   private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
   private func put(_ database: Database, _ key: String, _ value: String = "v") throws {
-    try database.update { try $0.put(Self.bytes(key).span.bytes, Self.bytes(value).span.bytes, in: $0.tree("t")) }
+    try database.update(.published) {
+      try $0.put(Self.bytes(key).span.bytes, Self.bytes(value).span.bytes, in: $0.tree("t"))
+    }
   }
 
   private func count(_ database: Database) throws -> UInt64 {
@@ -51,7 +53,7 @@ struct ClosingTests {
     let database = try Database.open(directory.file("db"))
     try put(database, "a")
     var reader = try database.reader()
-    try database.update { update in
+    try database.update(.published) { update in
       _ = try update.tree("new")
       #expect(try Self.count(&reader) == 1)
       #expect(throws: DatabaseError.noSuchTree("new")) { _ = try Self.count(&reader, "new") }
@@ -66,8 +68,8 @@ struct ClosingTests {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
     let database = try Database.open(path)
-    try database.update { update in
-      #expect(throws: DatabaseError.inUse(path: path)) { try database.update { _ in } }
+    try database.update(.published) { update in
+      #expect(throws: DatabaseError.inUse(path: path)) { try database.update(.published) { _ in } }
       #expect(throws: DatabaseError.inUse(path: path)) { try database.shrink() }
       #expect(throws: DatabaseError.inUse(path: path)) { _ = try database.check() }
       try update.put(Self.bytes("k").span.bytes, Self.bytes("v").span.bytes, in: update.tree("t"))
@@ -139,7 +141,7 @@ struct ClosingTests {
   @Test func aCloseDuringTreeStatisticsUnlocksTheFileWhenTheyEnd() throws {
     let directory = try TemporaryDirectory()
     let path = directory.file("db")
-    try Database.open(path).update { update in
+    try Database.open(path).update(.published) { update in
       let tree = try update.tree("t")
       for i in 0..<2000 { try update.put("\(i)", String(repeating: "v", count: 1000), in: tree) }
     }
@@ -216,7 +218,7 @@ struct ClosingTests {
     waitpid(child, &status, 0)
     #expect(status >> 8 == 7)
     #expect(try count(database) == 2)
-    let entries = try database.update { update in
+    let entries = try database.update(.published) { update in
       try ["a", "parent", "child"].map { try update.get(Array($0.utf8).span.bytes, in: update.tree("t")) != nil }
     }
     #expect(entries == [true, true, false])

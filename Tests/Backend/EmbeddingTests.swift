@@ -67,7 +67,7 @@ struct EmbeddingTests {
     let database = try Database.open(directory.file("db"))
     let key = bytes("key")
     func put(_ value: String, _ tree: String) throws {
-      try database.update { try $0.put(key.span.bytes, bytes(value).span.bytes, in: $0.tree(tree)) }
+      try database.update(.published) { try $0.put(key.span.bytes, bytes(value).span.bytes, in: $0.tree(tree)) }
     }
     var reader = try database.reader()
     func length(_ tree: String) throws -> Int? {
@@ -82,9 +82,9 @@ struct EmbeddingTests {
     }
     try put("4444", "two")
     #expect(try length("two") == 4)
-    try database.update { _ = try $0.dropTree("two") }
+    try database.update(.published) { _ = try $0.dropTree("two") }
     #expect(throws: DatabaseError.noSuchTree("two")) { try length("two") }
-    try database.update { _ = try $0.tree("two") }
+    try database.update(.published) { _ = try $0.tree("two") }
     #expect(try length("two") == nil)
     #expect(try length("one") == 1)
     database.close()
@@ -96,7 +96,7 @@ struct EmbeddingTests {
   func keysAndValuesMayBeStringsArraysOrSpans(_ key: String) throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       try update.append("0", "", in: tree)
       try update.append([0x31], [1], in: tree)
@@ -133,11 +133,11 @@ struct EmbeddingTests {
     let database = try Database.open(directory.file("db"))
     #expect(throws: DatabaseError.inUse(path: directory.file("db"))) { try Database.open(directory.file("db")) }
     #expect(throws: DatabaseError.keyLength(0, maximum: 16 << 20)) {
-      try database.update { try $0.put([UInt8]().span.bytes, bytes("v").span.bytes, in: $0.tree("t")) }
+      try database.update(.published) { try $0.put([UInt8]().span.bytes, bytes("v").span.bytes, in: $0.tree("t")) }
     }
-    #expect(throws: DatabaseError.treeName("")) { try database.update { _ = try $0.tree("") } }
+    #expect(throws: DatabaseError.treeName("")) { try database.update(.published) { _ = try $0.tree("") } }
     database.close()
-    #expect(throws: DatabaseError.closed) { try database.update { _ = try $0.tree("t") } }
+    #expect(throws: DatabaseError.closed) { try database.update(.published) { _ = try $0.tree("t") } }
   }
 
   @Test func anUpdateThatThrowsIsRolledBack() throws {
@@ -145,9 +145,11 @@ struct EmbeddingTests {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     defer { database.close() }
-    try database.update { update in try update.put(bytes("k").span.bytes, bytes("1").span.bytes, in: update.tree("t")) }
+    try database.update(.published) { update in
+      try update.put(bytes("k").span.bytes, bytes("1").span.bytes, in: update.tree("t"))
+    }
     #expect(throws: Abandon.self) {
-      try database.update { update in
+      try database.update(.published) { update in
         try update.put(bytes("k").span.bytes, bytes("2").span.bytes, in: update.tree("t"))
         throw Abandon()
       }

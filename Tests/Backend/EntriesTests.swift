@@ -43,7 +43,7 @@ struct EntriesTests {
     // Runs of deletions leave sparse and empty leaves.
     let ordered = model.keys.sorted { $0.lexicographicallyPrecedes($1) }
     let deleted = Set(ordered.indices.filter { $0 / 40 % 3 == 1 }.map { ordered[$0] })
-    try database.update { update in
+    try database.update(.published) { update in
       for name in Self.names {
         for key in keys { try update.put(key, model[key] ?? [], in: update.tree(name)) }
         for key in ordered where deleted.contains(key) { try update.delete(key, in: update.tree(name)) }
@@ -77,7 +77,7 @@ struct EntriesTests {
 
   @Test(arguments: names.prefix(2), [false, true]) func anEmptyTreeHasNoEntries(name: String, reversed: Bool) throws {
     let database = try open()
-    try database.update { _ = try $0.tree(name) }
+    try database.update(.published) { _ = try $0.tree(name) }
     let found = try database.read { snapshot in
       let tree = try snapshot.tree(name)
       return try tree.entries(reversed: reversed).all()

@@ -83,7 +83,7 @@ struct LargeUpdateTests {
     var random = SeededGenerator(1)
     var images: [SimulatedPageStore] = []
     #expect(throws: Abandoned.self) {
-      try database.update { update in
+      try database.update(.published) { update in
         try apply(edit, update, &after)
         images = SimulatedPageStore.Survival.allCases.map { store.powerCut($0, using: &random) }
         throw Abandoned()
@@ -100,7 +100,7 @@ struct LargeUpdateTests {
 
   @Test func aCursorVisitsEachEntryOnceWhileItsTransactionCreatesTreesAndEvictsDirtyPages() throws {
     let database = try open(SimulatedPageStore())
-    try database.update { update in
+    try database.update(.published) { update in
       // A name this long puts a tree into the shared one, where creating another tree moves its entries.
       let prefix = String(repeating: "n", count: 40)
       let tree = try update.tree(prefix)
@@ -122,7 +122,7 @@ struct LargeUpdateTests {
   @Test func aPutStoresTheCorrectValueWhenItsSourceBytesLieInTheSameUpdatesPages() throws {
     let database = try open(SimulatedPageStore())
     let large = value(7, 3_000)
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       try update.put(key(0), large, in: tree)
       for i in 1..<100 {
@@ -140,7 +140,7 @@ struct LargeUpdateTests {
     let before = try fill(database)
     store.faults[store.operations] = .noSpace
     #expect(throws: DatabaseError.self) {
-      try database.update { update in
+      try database.update(.published) { update in
         let tree = try update.tree("t")
         for i in 0..<Self.count { try? update.put(key(i), value(1), in: tree) }
       }
@@ -164,7 +164,7 @@ struct LargeUpdateTests {
       stored += 50
     }
     try #require(stored > 5_000)
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       for i in Array(stride(from: 0, to: stored, by: 2)) + stride(from: 1, to: stored, by: 2) {
         _ = try update.delete(key(i), in: tree)

@@ -161,7 +161,7 @@ struct LookupTests {
     let keys = ["empty", "large", String(repeating: "long", count: 500)]
     let (probes, expected) = (keys + ["", "larg", keys[2] + "er"], [true, true, true, false, false, false])
     var found: [Bool] = []
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree(name)
       for key in keys { try update.put(key, key == "empty" ? "" : String(repeating: "v", count: 9000), in: tree) }
       for key in probes { found.append(try update.contains(key, in: tree)) }

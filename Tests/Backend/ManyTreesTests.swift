@@ -78,7 +78,7 @@ struct ManyTreesTests {
       struct Failure: Error {}
       func edit(_ body: (borrowing Update) throws -> Void) throws {
         do {
-          try database.update { update in
+          try database.update(.published) { update in
             try body(update)
             if fails { throw Failure() }
           }
@@ -151,7 +151,7 @@ struct ManyTreesTests {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
     var old: TreeName?
-    try database.update { update in
+    try database.update(.published) { update in
       for name in ["a", "b", "c"] {
         let tree = try update.tree(name)
         try update.put(bytes("1").span.bytes, bytes(name).span.bytes, in: tree)
@@ -161,7 +161,7 @@ struct ManyTreesTests {
     var reader = try database.reader()
     let before = reader.begin()
     let tree = try #require(old)
-    try database.update { update in
+    try database.update(.published) { update in
       let (first, again) = (try update.dropTree("b"), try update.dropTree("b"))
       #expect(first && !again)
       let rejected = rejection { try update.put(bytes("2").span.bytes, bytes("").span.bytes, in: tree) }
@@ -197,7 +197,7 @@ struct ManyTreesTests {
       for name in names { counts.append(there.contains(Array(name.utf8)) ? try snapshot.tree(name).count : 0) }
       return counts
     }
-    try database.update { update in
+    try database.update(.published) { update in
       for i in 0..<others { _ = try update.tree("\(i)") }
       for (i, name) in names.enumerated() {
         for key in 0...UInt8(i) { try update.put([key].span.bytes, bytes("").span.bytes, in: update.tree(name)) }
@@ -205,7 +205,7 @@ struct ManyTreesTests {
     }
     var found = try entries()
     #expect(found == [1, 2])
-    try database.update { update in
+    try database.update(.published) { update in
       for name in names { try update.dropTree(name) }
       try update.put([1].span.bytes, bytes("").span.bytes, in: update.tree(names[1]))
     }
@@ -221,7 +221,7 @@ struct ManyTreesTests {
   @Test func smallTreesSharePages() throws {
     let directory = try TemporaryDirectory()
     let database = try Database.open(directory.file("db"))
-    try database.update { update in
+    try database.update(.published) { update in
       for i in 0..<2000 {
         let tree = try update.tree("tree \(i)")
         for key in ["x", "y", "z"] { try update.append(bytes(key).span.bytes, bytes("\(i)").span.bytes, in: tree) }

@@ -98,7 +98,7 @@ private final class Walks {
   private func update(_ body: (borrowing Update, TreeName) throws -> Void) throws {
     defer { next = state }
     next.number += 1
-    try database.update { update in
+    try database.update(.published) { update in
       try body(update, update.tree(name))
       update.batch.setWord(0, next.number)
       update.batch.setWord(7, next.number &* 3)

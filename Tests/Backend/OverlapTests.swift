@@ -75,7 +75,7 @@ struct OverlapTests {
     if !outlasts { try finish(work) }
     if ending == .kill { explorer.verify(store.processCrash(), 1, [state], "killed", always: true) }
     if ending == .commit {
-      try database.commitBatch(syncs: false)
+      try database.commitBatch(nil)
       state = next
     } else {
       database.abortBatch()

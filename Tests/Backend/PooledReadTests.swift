@@ -66,7 +66,7 @@ struct PooledReadTests {
   @Test func treesWithLongNamesStayApartWhileTheyAlternate() throws {
     let database = try open()
     let names = (0..<2).map { "more than 15 bytes: \($0)" }
-    try database.update { update in for name in names { try update.put(name, "", in: update.tree(name)) } }
+    try database.update(.published) { update in for name in names { try update.put(name, "", in: update.tree(name)) } }
     #expect(try (0..<5000).allSatisfy { i in try database.read { try $0.tree(names[i % 2]).contains(names[i % 2]) } })
   }
 

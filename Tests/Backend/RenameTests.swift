@@ -49,7 +49,9 @@ struct RenameTests {
       }
     }
     for database in [writer, other, reader] { #expect(try database.read { try contents($0) } == [newName: entries]) }
-    #expect(throws: DatabaseError.noSuchTree(name)) { try other.update { try $0.put([1], [1], in: handle) } }
+    #expect(throws: DatabaseError.noSuchTree(name)) {
+      try other.update(.published) { try $0.put([1], [1], in: handle) }
+    }
     let killed = try fixture.copy()
     let reopened = try killed.open()
     #expect(try reopened.read { try contents($0) } == [newName: entries])
@@ -62,23 +64,25 @@ struct RenameTests {
     let fixture = try SharedFixture()
     let database = try fixture.open()
     let entries = try database.fill(name)
-    var handles = [try database.update { try $0.tree(name) }]
+    var handles = [try database.update(.published) { try $0.tree(name) }]
     #expect(throws: Stop.self) {
-      try database.update { update in
+      try database.update(.published) { update in
         try update.renameTree(name, to: newName)
         handles.append(try update.tree(newName))
         throw Stop()
       }
     }
-    #expect(throws: DatabaseError.noSuchTree(newName)) { try database.update { try $0.put([1], [1], in: handles[1]) } }
-    #expect(try database.update { $0.count(in: handles[0]) } == entries.count)
+    #expect(throws: DatabaseError.noSuchTree(newName)) {
+      try database.update(.published) { try $0.put([1], [1], in: handles[1]) }
+    }
+    #expect(try database.update(.published) { $0.count(in: handles[0]) } == entries.count)
     #expect(try database.read { try contents($0) } == [name: entries] && database.check().problems.isEmpty)
   }
 
   @Test func aRejectedRenameChangesNothingAndTheUpdateContinues() throws {
     let fixture = try SharedFixture()
     let database = try fixture.open()
-    try database.update { update in
+    try database.update(.published) { update in
       for name in ["a", "b", long] { try update.put([1], Array(name.utf8), in: update.tree(name)) }
       for taken in ["a", "b", long, ""] {
         #expect(throws: DatabaseError.treeName(taken)) { try update.renameTree("a", to: taken) }
@@ -99,7 +103,7 @@ struct RenameTests {
       try update.renameTree("\u{E8}", to: "e\u{300}")
     }
     database.close()
-    let values = try fixture.open().update { update in
+    let values = try fixture.open().update(.published) { update in
       try ["\u{E9}", "e\u{301}", "e\u{300}", "\u{E8}"].map { try update.get([1], in: update.tree($0)) }
     }
     #expect(values == [Array("\u{E9}".utf8), Array("x".utf8), Array("\u{E8}".utf8), nil])
@@ -108,10 +112,10 @@ struct RenameTests {
   @Test func aCopyThatFindsNoRoomRollsTheUpdateBack() throws {
     let fixture = try SharedFixture()
     let database = try fixture.open { ($0.reservation, $0.updateMemory, $0.reservesAhead) = (4 << 20, 1 << 18, false) }
-    try database.update { update in
+    try database.update(.published) { update in
       for i in 0..<UInt8(100) { try update.put([i], [UInt8](repeating: i, count: 25_000), in: update.tree("a")) }
     }
-    #expect(throws: DatabaseError.self) { try database.update { _ = try? $0.renameTree("a", to: long) } }
+    #expect(throws: DatabaseError.self) { try database.update(.published) { _ = try? $0.renameTree("a", to: long) } }
     #expect(try database.read { try contents($0) }.mapValues(\.count) == ["a": 100])
   }
 }

@@ -1,4 +1,4 @@
-// Durable updates of many threads, which share checkpoints: none of them returns before its update is on disk.
+// Durable updates of many threads, which share checkpoints: none of them returns, or is read, before it is on disk.
 
 import Glibc
 import NeedletailThreads
@@ -10,7 +10,7 @@ import Testing
 
 struct SharedCheckpointTests {
   private static func put(_ database: Database, _ thread: Int, _ value: Int) throws {
-    try database.update(.durable) { update in
+    try database.update { update in
       try update.put([UInt8(thread)].span.bytes, [UInt8(value)].span.bytes, in: update.tree("t"))
     }
   }
@@ -20,9 +20,13 @@ struct SharedCheckpointTests {
     let database = try Database(store: image, path: "image", options: options(pageSize: 512))
     defer { database.close() }
     try database.expectSound()
-    guard let tree = database.tree(named: "t") else { return [Int](repeating: 0, count: threads) }
-    return try database.withSnapshot { snapshot in
-      try (0..<threads).map { try snapshot.tree(tree).value([UInt8($0)])?.first.map { Int($0) } ?? 0 }
+    return try values(database, threads: threads)
+  }
+
+  private static func values(_ database: Database, threads: Int) throws -> [Int] {
+    try database.withSnapshot { snapshot in
+      let tree = snapshot.tree(named: "t").map(snapshot.tree)
+      return try (0..<threads).map { try tree?.value([UInt8($0)])?.first.map { Int($0) } ?? 0 }
     }
   }
 
@@ -77,8 +81,10 @@ struct SharedCheckpointTests {
     database.close()
   }
 
-  /// After a power cut at any operation of any thread, every update that had returned is present.
-  @Test(arguments: seeds(6)) func concurrentDurableUpdatesThatHaveReturnedSurviveAPowerCutAtAnyIOOperation(seed: UInt64)
+  /// After a power cut at any operation of any thread, every update that had returned or had been read is present.
+  @Test(arguments: seeds(6)) func concurrentDurableUpdatesThatHaveReturnedOrBeenReadSurviveAPowerCutAtAnyIOOperation(
+    seed: UInt64
+  )
     throws
   {
     let threads = 5
@@ -91,13 +97,18 @@ struct SharedCheckpointTests {
     store.withDisk { disk in
       disk.observer = { [unowned disk] operation in
         // A copy of the elements: the thread sanitizer does not see the reference count that guards a shared buffer.
-        let least = returned.withLock { $0.map(\.self) }
+        var least = returned.withLock { $0.map(\.self) }
         let survival = SimulatedPageStore.Survival.allCases[random.below(6)]
         let image = disk.powerCut(survival, using: &random)
         images.add(1, ordering: .relaxed)
         do {
+          // The updates of thread 0 are not durable, and may be read before their sync.
+          let read = try Self.values(database, threads: threads)
+          for thread in 1..<threads { least[thread] = max(least[thread], read[thread]) }
           let values = try Self.values(image, threads: threads)
-          guard zip(values, least).allSatisfy({ $0 >= $1 }) else { throw Difference("\(values), returned: \(least)") }
+          guard zip(values, least).allSatisfy({ $0 >= $1 }) else {
+            throw Difference("\(values), returned or read: \(least)")
+          }
         } catch {
           failure.withLock { $0 = $0 ?? "\(survival) at \(disk.operations), \(operation): \(error)" }
         }
@@ -108,7 +119,9 @@ struct SharedCheckpointTests {
         do {
           for value in 1...12 {
             if thread == 0 {
-              try database.update { try $0.put([UInt8(0)].span.bytes, [UInt8(value)].span.bytes, in: $0.tree("t")) }
+              try database.update(.published) {
+                try $0.put([UInt8(0)].span.bytes, [UInt8(value)].span.bytes, in: $0.tree("t"))
+              }
               try database.sync()
             } else {
               try Self.put(database, thread, value)

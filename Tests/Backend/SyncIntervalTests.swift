@@ -65,7 +65,7 @@ struct SyncIntervalTests {
     let store = SharedStore()
     let database = try Database(store: store, path: "interval", options: hourly())
     try put("first", database)
-    try database.update { update in
+    try database.update(.published) { update in
       try update.put("second", "value", in: update.tree("t"))
       TestClock.advance(ms: hour_ms)
       #expect(eventually { !hasThread(database) })
@@ -107,7 +107,7 @@ struct SyncIntervalTests {
   @Test func onlyUpdatesThatAreNotDurableStartAThread() throws {
     let database = try Database(store: SharedStore(), path: "interval", options: hourly())
     try put("durable", database, .durable)
-    try database.update { _ in }
+    try database.update(.published) { _ in }
     #expect(!hasThread(database))
     let plain = try Database(store: SharedStore(), path: "plain", options: hourly(nil))
     try put("published", plain)

@@ -59,7 +59,7 @@ struct TreeStatisticsTests {
     defer { database.close() }
     var model: Model = [:]
     let names = (0..<80).map { i in String(repeating: "n", count: i % 20 == 0 ? 700 : 3) + "\(i)" }
-    try database.update { update in
+    try database.update(.published) { update in
       for name in names {
         let tree = try update.tree(name)
         model[name] = [:]

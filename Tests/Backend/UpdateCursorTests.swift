@@ -67,7 +67,7 @@ struct UpdateCursorTests {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try fill(update, 3000)
       var cursor = try update.cursor(in: tree)
       var seen = 0
@@ -91,7 +91,7 @@ struct UpdateCursorTests {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try fill(update, 3000)
       var cursor = try update.cursor(in: tree)
       var seen = 0
@@ -117,7 +117,7 @@ struct UpdateCursorTests {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try fill(update, 1000)
       var cursor = try update.cursor(in: tree)
       var met: [Int] = []
@@ -144,7 +144,7 @@ struct UpdateCursorTests {
     let directory = try TemporaryDirectory()
     let database = try database(directory)
     defer { database.close() }
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       var cursor = try update.cursor(in: tree)
       #expect(try !cursor.next() && !cursor.previous() && !cursor.first() && !cursor.last())
@@ -168,7 +168,7 @@ struct UpdateCursorTests {
     defer { database.close() }
     var model = SortedModel()
     for _ in 0..<4 {
-      try database.update { update in
+      try database.update(.published) { update in
         let tree = try update.tree("t")
         var cursor = try update.cursor(in: tree)
         var place: [UInt8]?

@@ -25,6 +25,8 @@ func options(pageSize: Int, spills: Bool = false) -> DatabaseOptions {
   if spills { options.batchBytes = 2 * pageSize }
   options.pageSize = pageSize
   options.readersMax = 16
+  // Tests run their own checkpoints.
+  options.syncInterval = nil
   return options
 }
 

@@ -42,14 +42,15 @@ static inline int same(nt_bytes a, nt_bytes b) {
   return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
+/* No timer decides which commits a kill undoes, and no thread changes the memory that a test measures. */
 static inline int try_open(const char *path, uint32_t flags, nt_db **db) {
-  nt_options options = {sizeof options, flags, 0};
+  nt_options options = {sizeof options, flags | NT_MANUAL_SYNC, 0};
   return nt_open(path, &options, db);
 }
 
 static inline nt_db *open_db(const char *path) {
   nt_db *db;
-  OK(nt_open(path, NULL, &db));
+  OK(try_open(path, NT_CREATE, &db));
   return db;
 }
 

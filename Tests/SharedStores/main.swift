@@ -51,9 +51,10 @@ func protectMainHeap(_ access: Int32) {
 
 let database = try Database.open("db")
 let table = Table<String, [UInt8]>("typed", values: .bytes)
-try database.update { try $0.put("key", Array("value".utf8), in: table) }
+try database.update(.published) { try $0.put("key", Array("value".utf8), in: table) }
 let names = [20, 21, 40].map { String(repeating: "n", count: $0) }
-try database.update { update in for name in names { try update.put("key", "value", in: update.tree(name)) } }
+try database.update(.published) { update in for name in names { try update.put("key", "value", in: update.tree(name)) }
+}
 
 func readOnAnotherThread() {
   let body: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = { _ in

@@ -38,7 +38,7 @@ struct BackupTests {
     let directory = try TemporaryDirectory()
     let (path, output) = (directory.file("db"), directory.file("copy"))
     let database = try openDatabase(path)
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       for i in 0..<5000 { try update.put("\(i)", "value", in: tree) }
     }
@@ -354,7 +354,7 @@ struct BackupTests {
     for length in [900, 1000, 1001, 20_000, 70_000, 3 << 20] {
       for last: UInt8 in [1, 2] { try database.put("t", [UInt8](repeating: 1, count: length) + [last], [last]) }
     }
-    try database.update { update in
+    try database.update(.published) { update in
       for i in 0..<60 { try update.put(bytes.span.bytes, bytes.span.bytes, in: update.tree("tree \(i)")) }
       for i in [3, 55] { try update.dropTree("tree \(i)") }
     }

@@ -26,6 +26,29 @@ struct MigrationTests {
     #expect(try database.read { try $0.keys(in: Migration.applied) } == ["a", "b", "merged later", "z"])
   }
 
+  @Test func aProgramThatHasNotMigratedReadsAMigratedFileButCannotEditItsTables() throws {
+    let path = fixture.directory.file("migrated")
+    try Database.open(path).migrate(migrations("a"))
+    let database = try Database.open(path)
+    try database.update { update in
+      let other = Table<Int, String>("other", values: .utf8)
+      let errors = [
+        #expect(throws: MigrationError.self) { try update.put(0, "b", in: log) },
+        #expect(throws: MigrationError.self) { try update.put(0, "b", in: other) },
+        #expect(throws: MigrationError.self) { try update.delete(0, in: log) },
+        #expect(throws: MigrationError.self) { try update.delete(in: log, from: nil, to: nil) },
+      ]
+      #expect(errors.allSatisfy { $0?.kind == .unknown && $0?.names == ["a"] })
+      let row = try update.get(0, in: log)
+      #expect(row == "a")
+    }
+    #expect(try !database.read { try $0.treeNames() }.contains("other"))
+    #expect(throws: MigrationError.self) { try database.migrate([]) }
+    #expect(throws: MigrationError.self) { try database.update { try $0.put(0, "b", in: log) } }
+    try database.migrate(migrations("a"))
+    try database.update { try $0.put(0, "b", in: log) }
+  }
+
   @Test func aFailedOneLeavesNothingAndRunsAgainWhileTheEarlierOnesRemain() throws {
     struct Stop: Error {}
     let failing = Migration("b") { update in

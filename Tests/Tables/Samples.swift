@@ -198,7 +198,7 @@ struct Fixture {
     directory = try TemporaryDirectory()
     var options = DatabaseOptions()
     // Small pages give deep trees and long keys with few rows.
-    (options.pageSize, options.savesAtClose) = (512, false)
+    (options.pageSize, options.savesAtClose, options.syncInterval) = (512, false, nil)
     database = try Database.open(directory.file("db"), options)
   }
 }

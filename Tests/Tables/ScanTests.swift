@@ -54,7 +54,7 @@ extension Check {
   static func run(seed: UInt64) throws {
     let fixture = try Fixture()
     var model = Model<Key>(seed: seed)
-    try fixture.database.update { update in
+    try fixture.database.update(.published) { update in
       for i in model.keys.indices.shuffled(using: &model.random) { try update.put(model.keys[i], i, in: model.table) }
       try update.put([0], "the next packed tree", in: update.tree(model.table.name + "+"))
       for _ in 0..<15 { try run(&model, update) }
@@ -199,14 +199,16 @@ struct ScanTests {
     var model = Model<Key>(seed: seed)
     let (fixture, table, keys) = (try Fixture(), model.table, model.keys)
     let next = Table<Int, Void>(table.name + "+", values: .empty)
-    try fixture.database.update { update in
+    try fixture.database.update(.published) { update in
       #expect(try update.delete(in: table, prefix: 0) == 0)
       for (i, key) in keys.enumerated() { try update.put(key, i, in: table) }
       try update.put(0, in: next)
     }
+    // Without the record of its key type, the table can also be used with byte arrays.
+    try fixture.database.update(.published) { _ = try $0.dropTree("needletail.key-types") }
     func check(_ delete: (borrowing Update) throws -> Int, where isSelected: (Key) -> Bool) throws {
       do {
-        try fixture.database.update { update in
+        try fixture.database.update(.published) { update in
           let (deleted, left) = (try delete(update), try update.rows(in: table).map(\.value))
           #expect(
             deleted == keys.count(where: isSelected) && left == keys.indices.filter { !isSelected(keys[$0]) },
@@ -234,8 +236,8 @@ struct ScanTests {
 
   @Test func aDeletionWithAnotherKeyTypeIsRejected() throws {
     let (fixture, wide) = (try Fixture(), Table<Int64, Void>("t", values: .empty))
-    try fixture.database.update { for id in 1...Int64(20) { try $0.put(id, in: wide) } }
-    try fixture.database.update { update in
+    try fixture.database.update(.published) { for id in 1...Int64(20) { try $0.put(id, in: wide) } }
+    try fixture.database.update(.published) { update in
       let errors = [
         #expect(throws: TableError.self) {
           try update.delete(in: Table<Int32, Void>("t", values: .empty), from: 0, to: 10)
@@ -256,12 +258,12 @@ struct ScanTests {
     let table = Table<Int, String>(String(repeating: "t", count: seed % 2 == 0 ? 40 : 1), values: .utf8)
     let other = Table<Int, String>(String(repeating: "u", count: 40), values: .utf8)
     var model = Dictionary(uniqueKeysWithValues: stride(from: 0, to: 2_000, by: 4).map { ($0, "old") })
-    try fixture.database.update { for key in model.keys.sorted() { try $0.put(key, "old", in: table) } }
+    try fixture.database.update(.published) { for key in model.keys.sorted() { try $0.put(key, "old", in: table) } }
     var last = reversed ? 1_900 : 99
     func next() -> Int? {
       reversed ? (100..<last).last { model[$0] != nil } : (last + 1..<1_900).first { model[$0] != nil }
     }
-    try fixture.database.update { update in
+    try fixture.database.update(.published) { update in
       try update.forEach(in: table, from: 100, to: 1_900, reversed: reversed) { key, value in
         try #require(key == next() && value == model[key], "seed \(seed)")
         last = key
@@ -284,7 +286,7 @@ struct ScanTests {
     struct Stop: Error {}
     let (fixture, table) = (try Fixture(), Table<Int, String>("t", values: .utf8))
     var visited: [Int] = []
-    try fixture.database.update { update in
+    try fixture.database.update(.published) { update in
       for key in 0..<100 { try update.put(key, "value", in: table) }
       #expect(throws: Stop.self) { try update.forEach(in: table) { key, _ in if key == 2 { throw Stop() } } }
       try update.forEach(in: table) { key, _ in

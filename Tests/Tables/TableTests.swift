@@ -32,7 +32,7 @@ struct TableTests {
   @Test func keysAndCountsDecodeNoValueAndTheEmptyCodecRejectsOne() throws {
     let (blobs, set) = (Table<Int, Data>("t", values: .data), Table<Int, Void>("t", values: .empty))
     let values = [Data(), Data([0, 255]), Data(repeating: 7, count: 100_000)]
-    try database.update { for (key, value) in values.enumerated() { try $0.put(key, value, in: blobs) } }
+    try database.update(.published) { for (key, value) in values.enumerated() { try $0.put(key, value, in: blobs) } }
     try database.read { (snapshot) throws in
       #expect(try snapshot.rows(in: blobs).map(\.value) == values)
       #expect(try snapshot.keys(in: set, from: 1, limit: 100) == [1, 2] && snapshot.count(in: set, from: 1) == 2)
@@ -43,7 +43,7 @@ struct TableTests {
   }
 
   @Test func anUpdateSeesItsOwnChanges() throws {
-    try database.update { update in
+    try database.update(.published) { update in
       try update.put(Pair("anna", 7), Order(item: "tea"), in: orders)
       try update.put(Pair("anna", 7), Order(item: "coffee"), in: orders)
       #expect(try update.get(Pair("anna", 7), in: orders)?.item == "coffee")
@@ -60,9 +60,9 @@ struct TableTests {
       return try transaction.count(in: orders) == 0 && value == nil && !isThere && rows.isEmpty
     }
     #expect(try database.read { try isEmpty($0) })
-    #expect(try database.update { try isEmpty($0) })
-    #expect(try !database.update { try $0.delete(Pair("anna", 7), in: orders) })
-    let error = try database.update { update in
+    #expect(try database.update(.published) { try isEmpty($0) })
+    #expect(try !database.update(.published) { try $0.delete(Pair("anna", 7), in: orders) })
+    let error = try database.update(.published) { update in
       #expect(throws: TableError.self) { try update.put(Pair("anna", 7), Order(item: "", price: .nan), in: orders) }
     }
     #expect(error?.kind == .valueEncoding && error?.underlying is EncodingError)
@@ -77,7 +77,7 @@ struct TableTests {
   }
 
   @Test func otherLanguagesSeePlainKeysAndValues() throws {
-    try database.update { update in
+    try database.update(.published) { update in
       try update.put("a\0b", "é", in: Table<String, String>("text", values: .utf8))
       try update.put([0, 0xFF], [], in: Table<[UInt8], [UInt8]>("bytes", values: .bytes))
       try update.put("key", Order(item: "a/b"), in: Table<String, Order>("json", values: .json))
@@ -90,7 +90,7 @@ struct TableTests {
 
   @Test(arguments: [0, Database.keyLengthMax + 1]) func anEmptyOrOverlongKeyIsRejectedByEveryCall(length: Int) throws {
     let (key, table) = ([UInt8](repeating: 1, count: length), Table<[UInt8], String>("names", values: .utf8))
-    let errors = try database.update { update in
+    let errors = try database.update(.published) { update in
       [
         #expect(throws: TableError.self) { try update.put(key, "value", in: table) },
         #expect(throws: TableError.self) { try update.get(key, in: table) },
@@ -104,13 +104,13 @@ struct TableTests {
     #expect(try database.read { try $0.treeNames() }.isEmpty)
 
     // As a bound, any key is valid.
-    try database.update { try $0.put([2], "value", in: table) }
+    try database.update(.published) { try $0.put([2], "value", in: table) }
     #expect(try database.read { try $0.rows(in: table, from: key).count + $0.rows(in: table, to: key).count } == 1)
   }
 
   @Test func anUndecodableRowNamesItsTableAndKey() throws {
     let key = KeyEncoder.encode(Pair("anna", Int64(7)))
-    try database.update { update in
+    try database.update(.published) { update in
       try update.put(key, "{", in: update.tree("orders"))
       try update.put("bo\"b\n", "{}", in: update.tree("orders"))
     }
@@ -125,7 +125,7 @@ struct TableTests {
     let error = try #require(throws: TableError.self) { try database.read { try $0.rows(in: orders, reversed: true) } }
     #expect(error.kind == .keyDecoding)
     #expect("\(error)".hasPrefix(#"table "orders": cannot decode the stored key "bo\x22b\x0a"; check"#))
-    #expect(try database.update { try $0.delete(error.key, in: $0.tree(error.table)) })
+    #expect(try database.update(.published) { try $0.delete(error.key, in: $0.tree(error.table)) })
   }
 
   @Test(arguments: seeds(1)) func damagedValuesGiveAnErrorOrAValue(seed: UInt64) throws {
@@ -140,7 +140,7 @@ struct TableTests {
         return Array(intact[..<start] + random.pick(pieces) + intact[start...].dropFirst(random.pick([0, 1, 100])))
       }
     let (json, text) = (Table<Int, Order>("t", values: .json), Table<Int, String>("t", values: .utf8))
-    try database.update { update in
+    try database.update(.published) { update in
       for value in values {
         try update.put(KeyEncoder.encode(1), value, in: update.tree("t"))
         do { _ = try update.get(1, in: json) } catch { #expect((error as? TableError)?.kind == .valueDecoding) }

@@ -115,10 +115,10 @@ final class IntegerDumpTests {
     try load(dump + dump)
     for other in DatabaseKind.allCases where other != kind {
       #expect(failure { try load(section(other.flags.joined(separator: " "))) }.contains("the tree 'a' exists with"))
-      try database.update { _ = try $0.tree(other.tree(for: "a")) }
+      try database.update(.published) { _ = try $0.tree(other.tree(for: "a")) }
       #expect(failure { _ = try export() }.hasPrefix("'a' is both"))
       #expect(failure { _ = try export(only: "a") }.hasPrefix("'a' is both"))
-      try database.update { _ = try $0.dropTree(other.tree(for: "a")) }
+      try database.update(.published) { _ = try $0.dropTree(other.tree(for: "a")) }
     }
   }
 
@@ -129,7 +129,7 @@ final class IntegerDumpTests {
 
   @Test(arguments: ["k", "i"], ["12345", "12345678"])
   func anIntegerOfAWrongSizeFailsTheExport(suffix: String, integer: String) throws {
-    try database.update { update in
+    try database.update(.published) { update in
       let name = try update.tree("a\0" + suffix)
       for integer in ["1234", integer] { try update.put((suffix == "i" ? "k\0\0" : "") + integer, "", in: name) }
     }

@@ -64,7 +64,7 @@ void environment_follow_growth(Environment *env) {
 
 /* A network file system rejects NT_SHARED. */
 static int open_file(const char *file, uint32_t flags, Attachment *opened) {
-  nt_options options = {.size = sizeof options, .flags = flags, .warn = keep_warning};
+  nt_options options = {.size = sizeof options, .flags = flags};
   int code = nt_open(file, &options, &opened->handle);
   if (code == NT_IO && errno == ENOTSUP && flags & NT_SHARED)
     return open_file(file, flags & ~(NT_SHARED | NT_TAKE_TURNS), opened);

@@ -241,7 +241,7 @@ void *raise_open_error(Environment *env, const Attachment *attempt, int code);
 void *raise_write_excluded(Environment *env);
 /* Turns the exception of environment_follow into that of a write. */
 void raise_write_replaced(Environment *env);
-/* For nt_options. Needs no GIL: it only keeps the message for this thread's next issue_warning. */
+/* For nt_on_warning. Needs no GIL: it only keeps the message for this thread's next issue_warning. */
 void keep_warning(const char *message);
 /* Runs Python code if there is a message. False if the program has made warnings errors. */
 bool issue_warning(void);

@@ -71,4 +71,11 @@ static struct PyModuleDef definition = {
     .m_slots = (PyModuleDef_Slot[]){{Py_mod_exec, execute}, {0}},
 };
 
-PyMODINIT_FUNC PyInit__engine(void) { return PyModuleDef_Init(&definition); }
+static void receive_warnings(void) { nt_on_warning(keep_warning); }
+
+PyMODINIT_FUNC PyInit__engine(void) {
+  /* Each interpreter imports the module, possibly while another one opens a file. */
+  static pthread_once_t once = PTHREAD_ONCE_INIT;
+  pthread_once(&once, receive_warnings);
+  return PyModuleDef_Init(&definition);
+}

@@ -20,7 +20,7 @@ final class BackendEngine: Engine {
   init(directory: String, count: UInt64, options: [String]) throws {
     self.options = try BackendOptions(options)
     database = try Database.open(directory + "/tree", self.options.database)
-    if !self.options.database.readOnly { try database.update { _ = try $0.tree(Self.treeName) } }
+    if !self.options.database.readOnly { try database.update(.published) { _ = try $0.tree(Self.treeName) } }
   }
 
   func write(_ records: RecordBlock, durable: Bool) throws {
@@ -43,7 +43,7 @@ final class BackendEngine: Engine {
 
   func beginBulk() {}
   func bulk(_ records: RecordBlock) throws {
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree(Self.treeName)
       for i in 0..<records.count { try update.append(records.key(i).bytes, records.value(i).bytes, in: tree) }
     }

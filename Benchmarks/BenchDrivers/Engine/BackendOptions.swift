@@ -15,6 +15,8 @@ struct BackendOptions {
   ]
 
   init(_ words: [String]) throws {
+    // Like its peers, the engine syncs only where a test says so.
+    database.syncInterval = nil
     for word in words {
       let parts = word.split(separator: "=", maxSplits: 1).map(String.init)
       let value = parts.count == 2 ? parts[1] : ""

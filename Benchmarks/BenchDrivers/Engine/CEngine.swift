@@ -12,6 +12,7 @@ struct CFunctions: @unchecked Sendable {
   nonisolated(unsafe) static var loaded: CFunctions?
 
   let lastError: @convention(c) () -> UnsafePointer<CChar>
+  let version: @convention(c) () -> UInt32
   let open: @convention(c) (UnsafePointer<CChar>, UnsafePointer<nt_options>?, Out) -> Int32
   let sync: @convention(c) (Handle) -> Int32
   let close: @convention(c) (Handle) -> Int32
@@ -36,7 +37,8 @@ struct CFunctions: @unchecked Sendable {
       return unsafeBitCast(address ?? library, to: Function.self)
     }
     let functions = CFunctions(
-      lastError: find("nt_last_error"), open: find("nt_open"), sync: find("nt_sync"), close: find("nt_close"),
+      lastError: find("nt_last_error"), version: find("nt_abi_version"), open: find("nt_open"), sync: find("nt_sync"),
+      close: find("nt_close"),
       begin: find("nt_begin"), commit: find("nt_commit"), abort: find("nt_abort"), get: find("nt_get"),
       getMany: find("nt_get_many"), put: find("nt_put"), delete: find("nt_delete"), cursorOpen: find("nt_cursor_open"),
       cursorGet: find("nt_cursor_get"), cursorClose: find("nt_cursor_close"))
@@ -69,7 +71,10 @@ final class CEngine: Engine {
     guard let functions = CFunctions.loaded else { throw BenchError("c: the library is not loaded") }
     if let word = options.first { throw BenchError("c: unknown option '\(word)'; this engine has none") }
     c = functions
-    try functions.check(functions.open(directory + "/tree", nil, &database))
+    // Like its peers, the engine syncs only where a test says so. An older library does that without the flag.
+    let flags = NT_CREATE | (functions.version() >= 8 ? NT_MANUAL_SYNC : 0)
+    var settings = nt_options(size: UInt32(MemoryLayout<nt_options>.size), flags: UInt32(flags), max_bytes: 0)
+    try functions.check(functions.open(directory + "/tree", &settings, &database))
   }
 
   private func write(_ records: RecordBlock, beginFlags: Int, putFlags: Int) throws {

@@ -26,8 +26,10 @@ public final class Database: @unchecked Sendable {
   let readerPool = ReaderPool { $0.assumingMemoryBound(to: ReaderState.self).deinitialize(count: 1).deallocate() }
   /// Nil unless the mode is `turnWriter`.
   let turns: WriterTurns?
-  /// Nil unless writers take turns, or a writer has a `syncInterval`.
+  /// Nil in a reader, and in a sole writer without a `syncInterval`.
   let backgroundSync: BackgroundSync?
+  /// Nil unless the store is a file, and the open follows its path.
+  let pathWatch: PathWatch?
   let storeID: UInt64
   package let sizes = DatabaseSizes()
   let tables: ReadTables
@@ -51,6 +53,8 @@ public final class Database: @unchecked Sendable {
   /// The latest statistics, without those of the readers.
   let noted = Guarded(DatabaseStatistics())
   let batch: WriteBatch
+  /// Whether `migrate` has accepted the file's migrations.
+  package let hasMigrated = Atomic(false)
 
   // MARK: Opening
 
@@ -60,16 +64,17 @@ public final class Database: @unchecked Sendable {
     store: any PageStore, path: String, options: DatabaseOptions, savesAtClose: Bool = false
   ) throws(DatabaseError) {
     let mode: AccessMode = options.readOnly ? .reader : .writer
-    try self.init(store, nil, path: path, mode: mode, options: options, savesAtClose: savesAtClose)
+    try self.init(store, nil, nil, path: path, mode: mode, options: options, savesAtClose: savesAtClose)
   }
 
   /// `Database+Open.swift` has the steps before and after this one.
   init(
-    _ store: any PageStore, _ participant: Participant?, path: String, mode: AccessMode, options: DatabaseOptions,
+    _ store: any PageStore, _ participant: Participant?, _ pathWatch: PathWatch?, path: String, mode: AccessMode,
+    options: DatabaseOptions,
     savesAtClose: Bool
   ) throws(DatabaseError) {
     assert(mode.isShared == (participant != nil))
-    self.store = store
+    (self.store, self.pathWatch) = (store, pathWatch)
     cache = (store as? FilePageStore)?.cache
     (self.path, self.mode, self.options) = (path, mode, options)
     // Opening makes many small allocations, and its bitmaps grow with the file. Under `ulimit -v`, the mapping of the
@@ -105,7 +110,8 @@ public final class Database: @unchecked Sendable {
       participant: participant, follower: follower)
     space = opened.free
     writer = Writer(
-      published: PublishedPages(opened.free), snapshots: snapshots, names: names, version: opened.meta.version,
+      newest: first, published: PublishedPages(opened.free), snapshots: snapshots, names: names,
+      version: opened.meta.version,
       checkpoints: CheckpointState(opened.meta, slot: opened.slot),
       sharedFormat: SharedFormat(opened, isShared: mode.isShared))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
@@ -158,7 +164,8 @@ public final class Database: @unchecked Sendable {
       throw readers.follower?.claimFailure ?? .readersFull(maximum: readers.capacity)
     }
     return ReaderHandle(
-      table: readers, index: index, slot: slot, geometry: geometry, tables: tables, checks: checks, cache: cache)
+      table: readers, index: index, slot: slot, geometry: geometry, tables: tables, checks: checks, cache: cache,
+      pathWatch: pathWatch)
   }
 
   package var isOnDisk: Bool { cache != nil }
@@ -173,7 +180,7 @@ public final class Database: @unchecked Sendable {
   func withPin<R>(_ body: (SnapshotView) throws(DatabaseError) -> R) throws(DatabaseError) -> R {
     let reader = try makeReader()
     defer { reader.free() }
-    let view = reader.pin()
+    let view = reader.pinAtPath()
     try view.checkOpen()
     return try body(view)
   }
@@ -183,8 +190,6 @@ public final class Database: @unchecked Sendable {
     if mode.follows { return try? withPin { $0.tree(named: name) } }
     return withWriter { TreeNames.tree(named: name, in: $0.names.list) }
   }
-
-  var publishedTransaction: UInt64 { readers.current.pointee.transaction.load(ordering: .relaxed) }
 
   // Also runs if opening fails after all properties have been initialized.
   deinit { free() }

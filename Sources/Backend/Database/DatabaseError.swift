@@ -28,8 +28,8 @@ public enum DatabaseError: Error, Sendable, Equatable {
   /// The error is `ENOMEM` if the memory for a key, a value or an update's pages cannot be allocated. The database stays
   /// writable.
   ///
-  /// A shared database also throws this with `ESTALE` if another file has replaced it, with `EAGAIN` if another process
-  /// does not finish opening or closing it, and with `ENOTSUP` on a network file system.
+  /// It is `ESTALE` if the file has been replaced. A shared database also throws this with `EAGAIN` if another process does
+  /// not finish opening or closing it, and with `ENOTSUP` on a network file system.
   case io(operation: String, errno: Int32, offset: UInt64)
   /// The file system is full, or the file has reached `DatabaseOptions.reservation`. Published data is intact, and
   /// updates that delete still work.
@@ -105,7 +105,7 @@ extension DatabaseError: CustomStringConvertible {
   public var description: String {
     switch self {
     case Self.turnTimedOut: "another process has a write transaction open"
-    case Self.replaced: "another file has replaced the database: close it and open it again"
+    case Self.replaced: "the database file has been replaced or deleted: close it and open it again"
     case .io(let operation, ESTALE, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): its contents were overwritten while it was shared; close it in every process"
     case .io(let operation, EAGAIN, _) where operation.hasPrefix(Self.sharingPrefix):

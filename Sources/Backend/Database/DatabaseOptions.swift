@@ -25,6 +25,8 @@ public struct DatabaseOptions: Sendable {
   public var shared = false
   /// A reader that cannot use the `-shm` file fails, instead of opening the file unshared and excluding writers.
   package var mustParticipate = false
+  /// Whether a reader keeps its file until the one that has taken the path opens. A trial open can delay a server's start.
+  package var triesReplacement = true
   /// A writer keeps the last writer's `SharedStatus`, unless it rolls back the snapshot that readers see.
   package var keepsSharedStatus = false
   /// Whether other opens of the file, in any process on this host, may also write. Implies `shared`.
@@ -33,14 +35,16 @@ public struct DatabaseOptions: Sendable {
   /// background within a second, and at once when another process waits. Opening and reading do not change the file. An
   /// update throws `inUse` while the file is open `immutable`, or is open for writing without this option.
   public var takesTurns = false
-  /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`.
+  /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`. Unlike other
+  /// opens, it keeps its file when another one takes the path.
   public var immutable = false
   /// How long a published update may wait before a background thread starts to sync it. This bounds what a crash or a
-  /// signal can lose, without making any update wait for the disk.
+  /// signal can lose.
   ///
-  /// With nil, a sole writer's updates become durable only at a `sync`, a durable update or `close`. A writer that takes
-  /// turns never waits for more than a second. If the interval is not positive, opening throws `io` with `EINVAL`.
-  public var syncInterval: Duration?
+  /// The default is one second. With nil, a sole writer's published updates become durable only at a `sync`, a durable
+  /// update or `close`. A writer that takes turns never waits for more than a second. If the interval is not positive,
+  /// opening throws `io` with `EINVAL`.
+  public var syncInterval: Duration? = .seconds(1)
   /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
   /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction
@@ -71,9 +75,11 @@ public struct DatabaseOptions: Sendable {
   /// default prints to standard error.
   public var closeFailed: @Sendable (DatabaseError) -> Void = { error in
     let what = if case .inUse = error { "still open" } else { "updates since the last sync are lost" }
-    var line = "needletail: \(what): \(error)\n"
-    _ = line.withUTF8 { write(STDERR_FILENO, $0.baseAddress, $0.count) }
+    printWarning("\(what): \(error)")
   }
+  /// Called if a shared read-only open cannot use the `-shm` file, and so excludes writers. Also called, once, if the path
+  /// comes to name a file that does not open. The default prints to standard error.
+  public var warn: @Sendable (String) -> Void = { printWarning($0) }
   /// Replaces `updateMemory` with a fixed limit on the bytes of dirty pages.
   package var batchBytes: Int?
   /// The size of a step of a paced checkpoint. The kernel writes back whole folios, so only tests use a smaller one.
@@ -93,4 +99,9 @@ public struct DatabaseOptions: Sendable {
     if readOnly { return shared || takesTurns ? .sharedReader : .reader }
     return takesTurns ? .turnWriter : shared ? .sharedWriter : .writer
   }
+}
+
+private func printWarning(_ message: String) {
+  let line = "needletail: \(message)\n".systemBytes
+  _ = write(STDERR_FILENO, line, line.count - 1)
 }

@@ -87,7 +87,7 @@ extension Database {
     result.liveBytes = UInt64(space.livePages) << shift
     result.pendingBytes = UInt64(writer.reclaimer.pendingPages) << shift
     result.reusableBytes = UInt64(space.reusablePages) << shift
-    result.transaction = readers.current.pointee.transaction.load(ordering: .relaxed)
+    result.transaction = writer.newestTransaction
     noted.withLock { $0 = result }
     if let exporter = writer.exporter, mode != .turnWriter || writer.turn.isHeld {
       exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)

@@ -100,10 +100,10 @@ enum Mutant: String, CaseIterable, Sendable {
   case commitsAfterFailedCheckpoint
   case turnEndsUnderOpenBatch
   case otherWritersNotSynced
-  case exportsBeforeSync
-  case previousExportNotPinned
-  case newestSnapshotExported
-  case olderSnapshotExported
+  case visibleBeforeSync
+  case visibleNotPinned
+  case newestSnapshotRevealed
+  case publishedOvertakesDurable
   case closeNotMarked
   case unsharedFormatProvesClose
   case olderMarkTrusted

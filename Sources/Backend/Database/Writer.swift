@@ -7,6 +7,9 @@ extension Database {
       case closed, open, spilled
     }
 
+    /// The snapshot that the next update and the next checkpoint build on. See `Database+Visibility`.
+    var newest: SnapshotPointer
+    var hidden: HiddenSnapshot?
     var published: PublishedPages
     var batchPhase = BatchPhase.closed
     /// Whether a checkpoint has begun since pages were last allocated.
@@ -41,6 +44,8 @@ extension Database {
     var turn = TurnState()
     /// Whether the thread of `BackgroundSync` is going to look at the published snapshot again.
     var hasSyncThread = false
+
+    var newestTransaction: UInt64 { mutating get { newest.pointee.transaction.load(ordering: .relaxed) } }
 
     @inline(__always) mutating func checkWritable() throws(DatabaseError) {
       if isClosed { throw .closed }

@@ -308,7 +308,7 @@ extension Database {
 
   /// No batch may be open.
   func checkWhole() -> CheckReport {
-    var checker = checkTrees(of: readers.current, base: store.base)
+    var checker = checkTrees(of: writer.newest, base: store.base)
     checker.checkFreeSpace(space)
     return checker.report
   }

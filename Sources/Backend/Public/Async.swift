@@ -11,13 +11,13 @@ extension Database {
   /// cancellation is ignored. If the database is closed before `body` starts, the call throws `closed`. It also throws
   /// the errors of `update`, and `io` if the thread cannot be started.
   public func updateAsync<R: Sendable>(
-    _ durability: Durability = .published, _ body: @escaping @Sendable (borrowing Update) throws -> R
+    _ durability: Durability = .durable, _ body: @escaping @Sendable (borrowing Update) throws -> R
   ) async throws -> R {
     let output = Guarded<R?>(nil)
     try await asyncQueue.run(on: self) { database in
-      let (result, transaction) = try database.publishUpdate(syncs: durability == .durable, body)
+      let (result, commit) = try database.publishUpdate(durability, body)
       output.withLock { $0 = result }
-      return durability == .durable ? transaction : nil
+      return commit
     }
     guard let result = output.withLock({ $0.take() }) else {
       preconditionFailure("the update succeeded without running")
@@ -31,8 +31,8 @@ extension Database {
   /// `CancellationError` if the task is cancelled before the sync starts.
   public func syncAsync() async throws {
     try await asyncSyncQueue.run(on: self) { database in
-      try database.syncOtherWriters()
-      return try database.transactionToSync()
+      try database.sync()
+      return nil
     }
   }
 }

@@ -19,8 +19,15 @@ public struct Entries: ~Copyable, ~Escapable {
 
   /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
   /// `corrupt`.
-  @_lifetime(&self) @_lifetime(self: copy self)
-  public mutating func next() throws(DatabaseError) -> TreeEntry? {
+  public var next: ViewCall<TreeEntry> {
+    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+      do { return ViewCall(try nextEntry(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+    }
+    @_transparent nonmutating set {}
+  }
+
+  @_lifetime(&self) @_lifetime(self: copy self) @usableFromInline
+  mutating func nextEntry() throws(DatabaseError) -> TreeEntry? {
     guard let (key, value) = try scan.next() else { return nil }
     return _overrideLifetime(TreeEntry(key: key, value: value), mutating: &self)
   }

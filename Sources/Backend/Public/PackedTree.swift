@@ -11,7 +11,7 @@
 // Numbers in keys are u32 big-endian.
 
 /// The location of a named tree's entries.
-package struct TreePlace: Sendable, Equatable {
+package struct TreePlace: Sendable, Hashable {
   let id: TreeID
   /// The number that prefixes a packed tree's keys, or 0 if the tree has its own root.
   let packedID: UInt32
@@ -114,6 +114,10 @@ extension WriteBatch {
     if let tree = tree(named: name) { return TreePlace(id: tree, packedID: 0) }
     guard catalog.hasContainer, let packedID = try view(containerTree).packedID(named: name) else { return nil }
     return TreePlace(id: containerTree, packedID: packedID)
+  }
+
+  @inline(__always) func slice(_ place: TreePlace) throws(DatabaseError) -> TreeSlice {
+    TreeSlice(view: try view(place.id), packedID: place.packedID)
   }
 
   /// Creates the tree if it does not exist.

@@ -56,6 +56,7 @@ struct ReaderState: ~Copyable {
   var pooled: PooledReader?
   /// The most recently requested tree.
   var known = CachedTreeView()
+  var keyTypes = CheckedKeyTypes()
   var keyPool = KeyPool()
   var phase = Phase.idle
 
@@ -78,6 +79,8 @@ struct CachedTreeView: ~Copyable {
   private var name = ""
   private var nameBits = Self.bits("")
   private var view: TreeView?
+  /// The key type that `view` has been checked for.
+  private var keyType: ObjectIdentifier?
   /// How many more requests for other long names leave `name` in place.
   private var patience = 0
 
@@ -94,7 +97,11 @@ struct CachedTreeView: ~Copyable {
     return view
   }
 
-  mutating func keep(_ view: TreeView, _ name: String, in snapshot: SnapshotPointer) {
+  @inline(__always) func view(_ name: String, keyType: ObjectIdentifier, in snapshot: SnapshotPointer) -> TreeView? {
+    self.keyType == keyType ? view(name, in: snapshot) : nil
+  }
+
+  mutating func keep(_ view: TreeView, _ name: String, keyType: ObjectIdentifier?, in snapshot: SnapshotPointer) {
     if nameBits != Self.bits(name) {
       // A string of more than 15 bytes has a reference count, which all threads that use it would write.
       if name.utf8.count > 15 {
@@ -105,7 +112,7 @@ struct CachedTreeView: ~Copyable {
     }
     self.snapshot = snapshot
     transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
-    self.view = view
+    (self.view, self.keyType) = (view, keyType)
   }
 }
 
@@ -115,11 +122,11 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   private let place: UnsafeMutablePointer<ReaderState>
   private let snapshot: SnapshotPointer
 
-  @_lifetime(immortal)
+  @_lifetime(immortal) @inline(__always)
   fileprivate init(_ place: UnsafeMutablePointer<ReaderState>) {
     self.place = place
     place.pointee.phase = .reading
-    snapshot = place.pointee.handle.pin().snapshot
+    snapshot = place.pointee.handle.pinAtPath().snapshot
   }
 
   deinit {
@@ -136,7 +143,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   /// others.
   ///
   /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `inUse` in a forked child.
-  /// Throws `io` with `ESTALE` if the database is shared and another file has replaced it.
+  /// Throws `io` with `ESTALE` if another file has replaced the database: close it, and open it again.
   @_lifetime(borrow self)
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
     guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
@@ -148,7 +155,8 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 
   @_lifetime(borrow self)
   @inline(never) private func findTree(_ name: String) throws(DatabaseError) -> Tree {
-    guard let slice = try findSlice(name) else { throw .noSuchTree(name) }
+    guard let slice = try slice(named: name) else { throw .noSuchTree(name) }
+    if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, keyType: nil, in: snapshot) }
     let pool = place.pointee.keyPool
     guard slice.packedID == 0 else {
       return _overrideLifetime(try Tree(view: slice.view, packedID: slice.packedID, keyPool: pool), borrowing: self)
@@ -157,34 +165,60 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   }
 
   /// A get for `NeedletailTables`, in which a missing tree is empty.
-  package func get(_ key: UnsafeRawBufferPointer, inTree name: String) throws(DatabaseError) -> UnsafeRawBufferPointer?
+  package func get(
+    _ key: UnsafeRawBufferPointer, inTree name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck
+  ) throws -> UnsafeRawBufferPointer? {
+    guard place.pointee.home.isHere, let known = place.pointee.known.view(name, keyType: keyType, in: snapshot) else {
+      return try findSlice(name, keyType: keyType, check)?.get(key)
+    }
+    return try known.get(key)
+  }
+
+  /// As `tree`, but nil for a missing tree, and without counting a packed tree's entries. Calls `check` unless the key type
+  /// has passed it before.
+  package func slice(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws -> TreeSlice? {
+    guard place.pointee.home.isHere, let known = place.pointee.known.view(name, keyType: keyType, in: snapshot) else {
+      return try findSlice(name, keyType: keyType, check)
+    }
+    return TreeSlice(view: known, packedID: 0)
+  }
+
+  @inline(never) private func findSlice(_ name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws
+    -> TreeSlice?
   {
-    try slice(named: name)?.get(key)
+    guard let slice = try slice(named: name) else { return nil }
+    if _slowPath(!place.pointee.keyTypes.contains(keyType, slice, in: snapshot)) {
+      try checkKeyType(keyType, name, check)
+    }
+    if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, keyType: keyType, in: snapshot) }
+    return slice
   }
 
-  /// As `tree`, but nil for a missing tree, and without counting a packed tree's entries.
+  @inline(never) private func checkKeyType(_ keyType: ObjectIdentifier, _ name: String, _ check: KeyTypeCheck) throws {
+    let view = try view()
+    try place.pointee.keyTypes.enter(view)
+    guard let slice = try view.slice(named: name), !place.pointee.keyTypes.contains(keyType, slice, in: snapshot) else {
+      return
+    }
+    try check(slice, try view.keyTypeRecord(of: name))
+    place.pointee.keyTypes.insert(keyType, slice)
+  }
+
   @inline(__always) package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
-    guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
-    if let known = place.pointee.known.view(name, in: snapshot) { return TreeSlice(view: known, packedID: 0) }
-    return try findSlice(name)
-  }
-
-  @inline(never) private func findSlice(_ name: String) throws(DatabaseError) -> TreeSlice? {
-    let view = place.pointee.handle.view(of: snapshot)
+    let view = try view()
     guard let slice = try view.slice(named: name) else {
       try view.checkOpen()
       return nil
     }
-    if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, in: snapshot) }
     return slice
   }
 
   /// Returns the names of all trees: the first 48 in order of creation, then the others in the order of their UTF-8
-  /// bytes. A new tree may take the position of a dropped one.
+  /// bytes. A new tree may take the position of a dropped one. The tree that records the key types of tables is omitted.
   public func treeNames() throws(DatabaseError) -> [String] {
     let view = try self.view()
     try view.checkOpen()
-    return try view.allTreeNames()
+    return try view.allTreeNames().filter { $0 != keyTypesTree }
   }
 
   @inline(__always) private func view() throws(DatabaseError) -> SnapshotView {
@@ -307,8 +341,15 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   public mutating func previous() throws(DatabaseError) -> Bool { try cursor.previous() }
 
   /// Returns the current key, or nil if the cursor is not on an entry. Valid until the cursor moves. Throws `corrupt`.
-  @_lifetime(&self)
-  public mutating func key() throws(DatabaseError) -> RawSpan? {
+  public var key: ViewCall<RawSpan> {
+    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+      do { return ViewCall(try currentKey(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+    }
+    @_transparent nonmutating set {}
+  }
+
+  @_lifetime(&self) @usableFromInline
+  mutating func currentKey() throws(DatabaseError) -> RawSpan? {
     guard cursor.isValid else { return nil }
     let bytes = try cursor.key
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), mutating: &self)
@@ -327,8 +368,17 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   ///
   /// Use this when you need both, because the results of `key()` and `value()` cannot be held at the same time. During
   /// a scan it also reads large values ahead. O(1). Throws `corrupt`.
-  @_lifetime(&self)
-  public mutating func entry() throws(DatabaseError) -> TreeEntry? {
+  public var entry: ViewCall<TreeEntry> {
+    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+      do { return ViewCall(try currentEntry(), failure: nil) } catch {
+        return ViewCall(nil, failure: ViewFailure(error))
+      }
+    }
+    @_transparent nonmutating set {}
+  }
+
+  @_lifetime(&self) @usableFromInline
+  mutating func currentEntry() throws(DatabaseError) -> TreeEntry? {
     guard cursor.isValid else { return nil }
     let (key, value) = try cursor.entry
     return _overrideLifetime(TreeEntry(key: key, value: value), mutating: &self)

@@ -28,8 +28,15 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 
   /// Returns the current key, or nil if the cursor is unpositioned or its entry was deleted. Valid until the cursor
   /// moves.
-  @_lifetime(borrow self)
-  public func key() throws(DatabaseError) -> RawSpan? {
+  public var key: ViewCall<RawSpan> {
+    @_lifetime(borrow self) @_transparent get {
+      do { return ViewCall(try currentKey(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+    }
+    @_transparent nonmutating set {}
+  }
+
+  @_lifetime(borrow self) @usableFromInline
+  func currentKey() throws(DatabaseError) -> RawSpan? {
     guard try isAtEntry() else { return nil }
     return _overrideLifetime(place.span.bytes, borrowing: self)
   }

@@ -20,7 +20,11 @@ extension WriteBatch {
   }
 
   func removeTree(_ name: String) throws(DatabaseError) -> Bool {
-    try edit(isDeletion: true) { () throws(DatabaseError) in try dropPlace(name) }
+    guard let place = try place(named: name) else { return false }
+    _ = try edit(isDeletion: true) { () throws(DatabaseError) in try dropPlace(name) }
+    keyTypes.forget(place)
+    try setKeyTypeRecord(nil, of: name)
+    return true
   }
 
   @inline(__always) func put(_ key: RawSpan, _ value: RawSpan, in place: TreePlace) throws(DatabaseError) {
@@ -74,11 +78,9 @@ extension WriteBatch {
     return count
   }
 
-  func deleteAll(in place: TreePlace) throws(DatabaseError) -> UInt64 {
-    try edit(isDeletion: true) { () throws(DatabaseError) in try deleteAll(place) }
+  func deleteAll(in place: TreePlace, named name: String) throws(DatabaseError) -> UInt64 {
+    let count = try edit(isDeletion: true) { () throws(DatabaseError) in try deleteAll(place) }
+    try setKeyTypeRecord(nil, of: name)
+    return count
   }
-
-  /// The transaction that must be on disk for this batch to be durable. Without changes nothing is published, but the
-  /// state that the batch has read must become durable.
-  var transactionToSync: UInt64 { isChanged ? transaction : transaction - 1 }
 }

@@ -7,6 +7,9 @@ extension WriteBatch {
     guard isTreeName(newName) else { throw .treeName(newName) }
     guard let place = try place(named: name) else { return false }
     guard try self.place(named: newName) == nil else { throw .treeName(newName) }
+    try recordKeyType(in: place)
+    let record = try keyTypeRecord(of: name)
+    keyTypes.forget(place)
     catalog.invalidateHandles()
     if !mutant(.abandonedRenameKept) { catalog.noteNewHandle() }
     do throws(DatabaseError) {
@@ -18,6 +21,8 @@ extension WriteBatch {
         try copyEntries(of: place.id, to: try findOrCreateTree(newName))
         _ = try dropPlace(name)
       }
+      try setKeyTypeRecord(nil, of: name)
+      try setKeyTypeRecord(record, of: newName)
     } catch {
       // The tree could have both names now.
       fail(error)

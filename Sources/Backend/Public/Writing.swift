@@ -1,11 +1,14 @@
 // The write API for embedding programs.
 
+import Synchronization
+
 /// The guarantee that holds when `update` returns.
 public enum Durability: Sendable {
-  /// The update is visible to readers and becomes durable at the next `sync`, durable update or `close`, or after
-  /// `DatabaseOptions.syncInterval`. A crash before then can lose the whole update, but never a part of it.
+  /// The update is visible to readers, and becomes durable after `DatabaseOptions.syncInterval`, or at the next `sync`,
+  /// durable update or `close`. A crash before then can lose the whole update, but never a part of it. The call waits for
+  /// the disk only if it follows a durable update that is still being synced.
   case published
-  /// The update is visible to readers and synced to disk. If writers take turns, readers see it only after the sync.
+  /// The update has been synced to disk. Readers see it only after that sync.
   case durable
 }
 
@@ -77,7 +80,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// Deletes every key of `tree` and returns their number. O(pages). Throws `corrupt`, and then deletes nothing.
   @discardableResult
   public func deleteAll(in tree: TreeName) throws(DatabaseError) -> UInt64 {
-    try batch.deleteAll(in: batch.place(of: tree))
+    try batch.deleteAll(in: batch.place(of: tree), named: tree.name)
   }
 
   /// Appends an entry after the last key of `tree`. Amortised O(1).
@@ -169,11 +172,6 @@ extension Update {
     try batch.place(named: name).map { TreeName(name: name, place: $0, treeSlotGeneration: batch.catalog.generation) }
   }
 
-  package func slice(named name: String) throws(DatabaseError) -> TreeSlice? {
-    guard let place = try batch.place(named: name) else { return nil }
-    return TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
-  }
-
   /// If `upper` is nil, the range includes the tree's last key.
   package func delete(lower: UnsafeRawBufferPointer, upper: UnsafeRawBufferPointer?, in tree: TreeName)
     throws(DatabaseError) -> UInt64
@@ -181,15 +179,28 @@ extension Update {
     try batch.delete(from: lower, to: upper, in: batch.place(of: tree))
   }
 
-  package func entryCursor(in tree: TreeName) throws(DatabaseError) -> EntryCursor { try batch.cursor(tree) }
+  package var hasMigrated: Bool { batch.allocator.hasMigrated.load(ordering: .relaxed) }
 
-  /// False if the type has passed its test for this tree, or the update has deleted from the tree.
-  package func mustTest(keyType: ObjectIdentifier, in tree: TreeName) -> Bool {
-    batch.keyTypes.isDue(keyType, in: tree.place)
+  /// The tree's entries, after `checkKeyType` for a read.
+  @inline(__always)
+  package func slice(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws -> TreeSlice? {
+    guard let place = try batch.place(named: name) else { return nil }
+    if batch.keyTypes.isDue(keyType, .read, in: place) {
+      try batch.checkKeyType(keyType, .read, name, place, check, describe: nil)
+    }
+    return try batch.slice(place)
   }
 
-  package func notePassed(keyType: ObjectIdentifier, in tree: TreeName) {
-    batch.keyTypes.notePassed(keyType, in: tree.place)
+  package func mustCheck(keyType: ObjectIdentifier, for use: KeyUse, in tree: TreeName) -> Bool {
+    batch.keyTypes.isDue(keyType, use, in: tree.place)
+  }
+
+  /// Calls `check`, unless the update has deleted from the tree. `describe` makes the tree's record when the update ends.
+  package func checkKeyType(
+    _ keyType: ObjectIdentifier, for use: KeyUse, in tree: TreeName, _ check: KeyTypeCheck,
+    describe: @escaping (TreeSlice) -> String?
+  ) throws {
+    try batch.checkKeyType(keyType, use, tree.name, tree.place, check, describe: describe)
   }
 }
 
@@ -217,31 +228,31 @@ extension WriteBatch {
 }
 
 extension Database {
-  /// Runs `body` as a write transaction and publishes its edits atomically, or rolls them back if `body` throws.
+  /// Runs `body` as a write transaction and commits its edits atomically, or rolls them back if `body` throws.
   ///
-  /// Updates run one at a time. Concurrent durable updates share their syncs.
+  /// By default the call returns when the edits are on disk. Updates run one at a time, but concurrent ones share their
+  /// syncs, so `body` may see an update that is still waiting for its own.
   ///
   /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (later writes then throw
-  /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child.
-  public func update<R>(_ durability: Durability = .published, _ body: (borrowing Update) throws -> R) throws -> R {
-    let (result, newest) = try publishUpdate(syncs: durability == .durable, body)
-    if durability == .durable { try makeDurable(newest) }
+  /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child. Throws `io` with
+  /// `ESTALE` if the file has been replaced or deleted.
+  public func update<R>(_ durability: Durability = .durable, _ body: (borrowing Update) throws -> R) throws -> R {
+    let (result, commit) = try publishUpdate(durability, body)
+    try complete(commit)
     return result
   }
 
-  /// Runs and publishes an update. Returns the result of `body`, and the transaction that must reach the disk for the
-  /// update to be durable.
-  func publishUpdate<R>(syncs: Bool, _ body: (borrowing Update) throws -> R) throws -> (
-    result: R, transaction: UInt64
-  ) {
-    checkpointIfFull()
-    var newest: UInt64 = 0
-    let result = try write(syncs: syncs) { batch in
-      let result = try body(Update(batch))
-      newest = batch.transactionToSync
-      return result
+  func publishUpdate<R>(_ durability: Durability, _ body: (borrowing Update) throws -> R) throws -> (R, PendingCommit) {
+    try beginUpdate(durability)
+    let result: R
+    do {
+      result = try body(Update(batch))
+      try batch.recordKeyTypes()
+    } catch {
+      abortBatch()
+      throw error
     }
-    return (result, newest)
+    return (result, try commitBatch(durability))
   }
 
   /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed. If writers take
@@ -251,6 +262,7 @@ extension Database {
   /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` in a forked child.
   public func sync() throws(DatabaseError) {
     try checkpoint()
+    try pathWatch?.checkNameAfterSync()
     try syncOtherWriters()
   }
 }

@@ -27,7 +27,14 @@ extension Database {
       }
       // This reader cannot pin through PATH-shm, so open the file unshared, which excludes writers. That is necessary
       // even on a read-only mount, because the file may be writable through another mount.
-      return try openFile(path, as: .reader, options, inherited)
+      let opened = try openFile(path, as: .reader, options, inherited)
+      if case .io(_, EROFS, _) = error { return opened }
+      if requested == .sharedReader {
+        options.warn(
+          "no process can write to \(path) until this reader closes it, because the reader cannot use the -shm file "
+            + "(\(error)). To read beside writers, give this user write access to that file")
+      }
+      return opened
     }
   }
 
@@ -38,7 +45,8 @@ extension Database {
     var hugePages = options.hugePages ? HugePages.processSetting : .never
     func attach(descriptor: Int32, lock: FileLock) throws(DatabaseError) -> Bool {
       participant = try Participant.attach(
-        path, descriptor: descriptor, lock: lock, isWriter: mode.isSoleWriter, mayFormat: !mode.isReadOnly,
+        path, descriptor: descriptor, lock: lock, isWriter: mode.isSoleWriter,
+        mayFormat: !mode.isReadOnly && !options.mustExist,
         inherited: inherited)
       guard let shared = participant?.memory[.hugePages] else { return false }
       // Readers follow the writer, because it has to write into the folios that they create.
@@ -49,7 +57,6 @@ extension Database {
     do throws(DatabaseError) {
       let store = try FilePageStore.open(
         path, as: mode, options, hugePages: hugePages, inherited: inherited, locking: mode.isShared ? attach : nil)
-      if !mode.isShared, inherited == nil { SharedFile.noteReplacement(of: path) }
       return (store, participant)
     } catch {
       participant?.abandon()

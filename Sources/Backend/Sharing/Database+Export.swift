@@ -46,14 +46,9 @@ extension Database {
     }
   }
 
-  /// Called before an update. At most once a second, it sweeps dead readers and checks whether the file was replaced.
-  @inline(never) func checkReaders(_ exporter: Exporter) throws(DatabaseError) {
-    if exporter.isSweepDue() {
-      exporter.participant.checkPath()
-      _ = reclaimFromDeadReaders(&writer)
-    }
-    // Reject the update, because it would go to a file that can no longer be opened.
-    if exporter.participant.isReplaced { throw .replaced }
+  /// Called before an update. At most once a second, it sweeps dead readers.
+  @inline(never) func checkReaders(_ exporter: Exporter) {
+    if exporter.isSweepDue() { _ = reclaimFromDeadReaders(&writer) }
   }
 
   /// Frees the pages pinned by dead readers, and those held for readers of releases 0.1.0 and 0.2.0 once these have

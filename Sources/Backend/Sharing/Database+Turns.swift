@@ -30,7 +30,8 @@ struct TurnState {
   /// The number of running shrinks, and of threads that have reserved the turn and not yet begun their update. The turn
   /// does not end while this is nonzero.
   var reservations = 0
-  var hasWritten = false
+  /// How many turns this process has begun.
+  var count = 0
   /// Whether the `Handover` lists all pages that the reclaimer held when this turn began.
   var isListed = false
   /// The file's marks at the end of this process's last turn. Nil if the state in memory cannot be resumed.
@@ -78,8 +79,16 @@ extension Database {
 
   /// Takes the turn and increments `reservations`. The turn is kept until the caller decrements that count.
   func reserveTurn(_ turns: WriterTurns, until end_ns: UInt64) throws(DatabaseError) {
+    let count = withWriter { $0.turn.count }
     turns.taking.lock()
     defer { turns.taking.unlock() }
+    // The threads that have waited for the same turn all use it, so that their commits share its syncs.
+    let joins = withWriter { writer in
+      guard writer.turn.isHeld, writer.turn.count != count, !writer.checkpoints.hasMarkedClose else { return false }
+      writer.turn.reservations += 1
+      return true
+    }
+    if joins { return }
     let (isHeld, mayOvertake) = try withAllLocks { () throws(DatabaseError) in
       try writer.checkWritable()
       // If the turn is given up below for a waiting process, do not take it back ahead of that process.
@@ -119,7 +128,8 @@ extension Database {
       let resumes = left != nil && (left == marks(turns) || mutant(.turnAlwaysResumed))
       memory[.turnsTaken].pointee.wrappingAdd(1, ordering: .sequentiallyConsistent)
       if !resumes { try reload(turns) }
-      (writer.turn.isHeld, writer.turn.hasWritten) = (true, true)
+      writer.turn.isHeld = true
+      writer.turn.count += 1
       turns.lock.noteBegun(synced: writer.checkpoints.durable)
     } catch {
       writer.unsettled = nil
@@ -131,8 +141,8 @@ extension Database {
 
   private func reload(_ turns: WriterTurns) throws(DatabaseError) {
     let (participant, memory) = (turns.participant, turns.participant.memory)
-    participant.checkPath()
-    if participant.isReplaced { throw .replaced }
+    // The wait for the turn may have been long.
+    try pathWatch?.checkName()
     try turns.store.followOtherWriter()
     try tables.cover(fileSize: store.size)
     let opened = try Self.recover(store, path: path, beside: memory)
@@ -237,6 +247,7 @@ extension Database {
   /// because they might never catch up with a busy writer whose syncs take longer than `patience_ns`.
   package func sync(upTo newest: inout UInt64, patience_ns: UInt64) throws(DatabaseError) {
     try checkpoint()
+    try pathWatch?.checkNameAfterSync()
     if newest == 0, let turns { newest = turns.lock.exportedTransaction }
     try syncOtherWriters(upTo: newest, until: monotonicNanoseconds() + patience_ns)
   }
@@ -247,7 +258,7 @@ extension Database {
   /// turn. A process that has only read does not take it, and so leaves the file unchanged. Under all locks.
   func takeLastTurn(_ turns: WriterTurns) -> Bool {
     guard !writer.turn.isHeld else { return true }
-    guard writer.turn.hasWritten, writer.turn.reservations == 0, writer.latch == nil, turns.participant.isAlone else {
+    guard writer.turn.count > 0, writer.turn.reservations == 0, writer.latch == nil, turns.participant.isAlone else {
       return false
     }
     return (try? turns.lock.acquire(until: 0, path: path)) != nil && (try? beginTurn(turns)) != nil

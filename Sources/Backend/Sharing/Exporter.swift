@@ -27,8 +27,6 @@ final class Exporter {
   private let memory: SharedMemory
   /// `TreeNames.naming` of the last export, and the transaction that first exported those names.
   private var naming = (local: 0, exported: UInt64(0))
-  /// The published snapshot, if it waits for its checkpoint.
-  private(set) var deferred: Export?
   /// The index of the pin that was reported last.
   private var reportedPin = 0
   private var nextSweep_ns: UInt64 = 0
@@ -45,7 +43,6 @@ final class Exporter {
   func export(_ export: Export) {
     let (snapshot, transaction) = (export.snapshot, export.transaction)
     assert(transaction == snapshot.pointee.transaction.load(ordering: .relaxed))
-    if let deferred, deferred.transaction <= transaction { self.deferred = nil }
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
     let next = transaction << 1 | ~memory[.current].relaxed & 1
     memory.descriptor(of: next).fill(
@@ -57,13 +54,6 @@ final class Exporter {
   }
 
   var exportedTransaction: UInt64 { memory[.current].relaxed >> 1 }
-
-  func deferUntilSynced(_ export: Export) { deferred = export }
-
-  /// Exports a snapshot that has become durable, unless an update that is not durable has exported a newer one.
-  func noteSynced(_ export: Export) {
-    if export.transaction > exportedTransaction || mutant(.olderSnapshotExported) { self.export(export) }
-  }
 
   /// True at most once a second.
   func isSweepDue() -> Bool {

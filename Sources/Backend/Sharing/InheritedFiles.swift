@@ -9,6 +9,7 @@ struct InheritedFiles {
   let store: FilePageStore
   /// Nil unless the parent is a participant.
   let shared: SharedFile?
+  let pathWatch: PathWatch?
 
   /// Returns a descriptor for mapping, and an unlocked lock.
   func openDatabase(path: String) throws(DatabaseError) -> (Int32, FileLock) {
@@ -44,8 +45,8 @@ struct InheritedFiles {
 }
 
 extension Database {
-  /// In a forked child, opens this inherited database's file with the same options. Throws `replaced` if the parent's
-  /// next transaction would, and `io` with `EBADF` if no spare descriptor is left.
+  /// In a forked child, opens this inherited database's file with the same options. Throws `replaced` if another
+  /// database has taken over its -shm file, and `io` with `EBADF` if no spare descriptor is left.
   package func reopen() throws(DatabaseError) -> Database {
     assert(!home.isHere)
     var options = options
@@ -53,7 +54,7 @@ extension Database {
     let shared = readers.participant?.file
     guard let file = store as? FilePageStore, file.lock.hasSpare, mode.isReadOnly || shared?.lock.hasSpare != false
     else { throw .io(operation: "reopen \(path)", errno: EBADF, offset: 0) }
-    let database = try Self.open(path, options, InheritedFiles(store: file, shared: shared))
+    let database = try Self.open(path, options, InheritedFiles(store: file, shared: shared, pathWatch: pathWatch))
     closeInheritedDescriptors()
     return database
   }

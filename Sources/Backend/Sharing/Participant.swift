@@ -63,7 +63,9 @@ final class Participant: @unchecked Sendable {
       // locks.
       let isLeaving = file.isUnused && lock.hasParticipants
       if file.isInherited || lock.covers(path: path), !isLeaving {
-        return try Participant(path, status, lock, &file, isWriter: isWriter)
+        return try Participant(path, status, lock, &file, isWriter: isWriter) { () throws(DatabaseError) in
+          try Database.validate(descriptor, path: path, mayFormat: mayFormat)
+        }
       }
       file.abandon()
       usleep(5_000)
@@ -75,7 +77,8 @@ final class Participant: @unchecked Sendable {
   }
 
   private init(
-    _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool
+    _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool,
+    validate: () throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
     // Other participants hold the `flock`, so waiting for it is useless then.
     let patience_ms = lock.hasParticipants ? 0 : Self.flockPatience_ms
@@ -89,7 +92,9 @@ final class Participant: @unchecked Sendable {
     // Look for participants only under the `flock`. Without it, the last participant could leave and an unshared writer
     // could change the file.
     isFirst = !lock.hasParticipants
-    guard let memory = try isFirst ? file.initialize(for: status) : file.join() else { throw .inUse(path: path) }
+    guard let memory = try isFirst ? file.initialize(for: status, validate: validate) : file.join() else {
+      throw .inUse(path: path)
+    }
     (self.memory, databaseLock, self.file) = (memory, lock, file)
     // Fail if a participant has locked another nonce's byte. That means that PATH-shm was deleted, or that the database
     // has a second name. Lock before testing, so that two openers with different nonces cannot both succeed.
@@ -111,15 +116,6 @@ final class Participant: @unchecked Sendable {
 
   /// The locks on PATH-shm.
   var sharedLock: FileLock { file.lock }
-
-  var isReplaced: Bool { memory[.replaced].relaxed != 0 }
-
-  /// Notifies all participants if another file has the database's path, even if no process has opened that file yet.
-  func checkPath() {
-    if !databaseLock.covers(path: file.databasePath), access(file.databasePath, F_OK) == 0 {
-      memory[.replaced].relaxed = 1
-    }
-  }
 
   var isAlone: Bool { !databaseLock.hasParticipants }
 

@@ -49,9 +49,7 @@ struct SharedFile {
     do { lock = try parents.lock.openSpare() } catch { throw DatabaseError(error, path: parents.path) }
     try Self.takeAttachLock(lock, path: path)
     // If the parent has closed the file, another database may be reusing it.
-    guard let words = lock.read(words: SharedMemory.Word.replaced.rawValue + 1, at: 0), words.last == 0,
-      words[SharedMemory.Word.inode.rawValue] == UInt64(database.st_ino)
-    else {
+    guard lock.read(words: SharedMemory.Word.inode.rawValue + 1, at: 0)?.last == UInt64(database.st_ino) else {
       lock.release()
       throw .replaced
     }
@@ -128,8 +126,11 @@ struct SharedFile {
   }
 
   /// Maps a blank file for the first participant. If the existing -shm file belongs to a database that had this path
-  /// before, that database's participants keep their mapping, and a new -shm file takes the name.
-  mutating func initialize(for database: stat) throws(DatabaseError) -> SharedMemory {
+  /// before, that database's participants keep their mapping, and a new -shm file takes the name. That happens only after
+  /// `validate`, because those participants go on using their file if this one does not open.
+  mutating func initialize(for database: stat, validate: () throws(DatabaseError) -> Void) throws(DatabaseError)
+    -> SharedMemory
+  {
     let identity: [(SharedMemory.Word, UInt64)] = [
       (.layout, SharedMemory.layout), (.device, UInt64(database.st_dev)), (.inode, UInt64(database.st_ino)),
     ]
@@ -141,6 +142,7 @@ struct SharedFile {
       throw .io(operation: "stat \(path)", errno: errno, offset: 0)
     }
     if !isInherited, let header = try readHeader(), identity.contains(where: { header($0) != $1 }) {
+      try validate()
       try takeOver(header, database: database)
     }
     let memory = try withDescriptor { (descriptor) throws(DatabaseError) in

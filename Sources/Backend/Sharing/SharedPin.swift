@@ -12,30 +12,26 @@
 
 import Synchronization
 
-/// The state of a shared database's reader, in addition to its slot. Used by one thread at a time.
+/// The state of a follower's reader, in addition to its slot. Used by one thread at a time.
 struct SharedPin: ~Copyable {
   private let memory: SharedMemory
   private let slot: SharedWord
   private let closing: UnsafeMutablePointer<Atomic<UInt>>
-  /// Nil in the writer's process, whose readers pin as in an unshared database.
-  private let follower: Unmanaged<Follower>?
+  private let follower: Unmanaged<Follower>
   /// The reader's own copy of a descriptor, so that threads share no cache and need no lock.
   private let snapshot = SnapshotPointer.allocate(capacity: 1)
   /// The value of `current` that `snapshot` belongs to, or 0.
   private var cached: UInt64 = 0
 
-  init(_ memory: SharedMemory, slot: SharedWord, closing: UnsafeMutablePointer<Atomic<UInt>>, follower: Follower?) {
+  init(_ memory: SharedMemory, slot: SharedWord, closing: UnsafeMutablePointer<Atomic<UInt>>, follower: Follower) {
     (self.memory, self.slot, self.closing) = (memory, slot, closing)
-    self.follower = follower.map { .passUnretained($0) }
+    self.follower = .passUnretained(follower)
     snapshot.initialize(to: Snapshot())
   }
 
   deinit { snapshot.deinitialize(count: 1).deallocate() }
 
-  /// Nil if the caller is to pin the snapshot that its own process has published.
-  @inline(never) mutating func pin() -> SnapshotPointer? {
-    if _slowPath(memory[.replaced].relaxed != 0) { return failAsReplaced() }
-    guard let follower else { return nil }
+  @inline(never) mutating func pin() -> SnapshotPointer {
     while true {
       let current = memory[.current].pointee.load(ordering: .acquiring)
       slot.relaxed = current >> 1
@@ -44,7 +40,7 @@ struct SharedPin: ~Copyable {
       if _slowPath(closing.pointee.load(ordering: .relaxed) != 0 || current >> 1 == 0) { return fail(.closed) }
       if _fastPath(current == cached) {
         if _fastPath(isStill(current)) { return snapshot }
-      } else if refresh(current, follower) {
+      } else if refresh(current) {
         return snapshot
       }
     }
@@ -55,7 +51,7 @@ struct SharedPin: ~Copyable {
   }
 
   /// False if the writer has exported again meanwhile.
-  @inline(never) private mutating func refresh(_ current: UInt64, _ follower: Unmanaged<Follower>) -> Bool {
+  @inline(never) private mutating func refresh(_ current: UInt64) -> Bool {
     cached = 0
     let descriptor = memory.descriptor(of: current)
     let (isValid, version) = (descriptor.copy(to: snapshot), descriptor.version)
@@ -76,16 +72,11 @@ struct SharedPin: ~Copyable {
     return true
   }
 
-  @inline(never) private mutating func failAsReplaced() -> SnapshotPointer { fail(.replaced) }
-
   /// A snapshot without trees that carries the error. It needs no pin.
   @discardableResult @inline(never) private mutating func fail(_ error: DatabaseError) -> SnapshotPointer {
     slot.pointee.store(ReaderTable.idle, ordering: .releasing)
     cached = 0
-    Snapshot.fill(snapshot, transaction: 0, limit: 0, roots: [], names: TreeNames([]))
-    (snapshot.pointee.naming, snapshot.pointee.failure) = (0, error)
-    // An empty tree's view needs an address, but reads nothing.
-    snapshot.pointee.base = UnsafeRawPointer(snapshot)
+    Snapshot.fail(snapshot, with: error)
     return snapshot
   }
 }

@@ -47,7 +47,4 @@ extension Database {
     guard memory[.available].relaxed == 0 else { return }
     memory[.available].pointee.store(memory[.current].relaxed >> 1, ordering: .releasing)
   }
-
-  /// Makes later pins of all participants fail if another file has the database's path.
-  package func checkSharedPath() { readers.participant?.checkPath() }
 }

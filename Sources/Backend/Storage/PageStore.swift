@@ -16,20 +16,24 @@ package struct RegionRest {
   var bytes = 0
 }
 
+/// What recovery reads.
+package protocol MappedFile {
+  /// The address of byte 0. In a `PageStore`, `grow` may change it. The old mapping stays valid until `unmapOldMappings`.
+  var base: UnsafeRawPointer { get }
+  /// The size in bytes. Reading beyond it faults.
+  var size: UInt64 { get }
+}
+
 /// Storage that is read through a mapping and written by calls.
 ///
 /// The writer and a checkpoint may write concurrently, to different bytes. Only the writer grows the store. Any number
 /// of threads may read through `base`. A write is visible there when `write` returns, and durable when a later `sync`
 /// returns. After a failure the written range is undefined. After `noSpace` the write may be retried; after any other
 /// error the caller must stop writing.
-package protocol PageStore: AnyObject, Sendable {
-  /// The address of byte 0. `grow` may change it. The old mapping stays valid until `unmapOldMappings`.
-  var base: UnsafeRawPointer { get }
+package protocol PageStore: AnyObject, MappedFile, Sendable {
   /// Whether old mappings exist.
   var hasOldMappings: Bool { get }
   func unmapOldMappings()
-  /// The size in bytes. Reading beyond it faults.
-  var size: UInt64 { get }
   /// The maximum size.
   var capacity: UInt64 { get }
   /// The size that the disk allows now, up to `capacity`. Any thread may ask.

@@ -58,3 +58,11 @@ func realpath(_ path: String, _ resolved: UnsafeMutablePointer<CChar>?) -> Unsaf
 @discardableResult func rename(_ old: String, _ new: String) -> Int32 { rename(old.systemBytes, new.systemBytes) }
 
 @discardableResult func unlink(_ path: String) -> Int32 { unlink(path.systemBytes) }
+
+/// Resolves no links. Nil if the working directory has been deleted.
+func absolutePath(_ path: String) -> String? {
+  guard path.utf8.first != UInt8(ascii: "/") else { return path }
+  guard let directory = getcwd(nil, 0) else { return nil }
+  defer { free(directory) }
+  return String(systemPath: directory) + "/" + path
+}

@@ -102,7 +102,7 @@ extension Cursor {
   /// The prefix stays in the buffer while the leaf stays the same.
   @usableFromInline @inline(never) mutating func copyPrefix() {
     let bytes = tree.source.keyMax &+ LeafPosition.copyWidth
-    let buffer = position.key ?? keyPool?.take(bytes: bytes, long: &longBuffer) ?? malloc(bytes).unsafelyUnwrapped
+    let buffer = position.key ?? keyPool?.take(bytes: bytes) ?? malloc(bytes).unsafelyUnwrapped
     (position.key, position.keyRest) = (buffer, buffer + leaf.prefixLength)
     position.prefixLength = leaf.prefixLength
     position.restMax = tree.source.keyMax &- leaf.prefixLength

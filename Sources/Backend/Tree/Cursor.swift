@@ -26,7 +26,7 @@ import Glibc
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
   var longBuffer = LongKeyBuffer()
-  /// Owns the key buffers if the cursor hands out views.
+  /// Lends the key buffer to a public cursor.
   let keyPool: KeyPool?
   private var path: InlineArray<24, Step>
 
@@ -44,10 +44,9 @@ import Glibc
   deinit {
     // Without a buffer, the pool may be gone.
     guard let buffer = position.key else { return }
-    if let keyPool { return keyPool.keep(buffer, long: longBuffer) }
     var longBuffer = longBuffer
     longBuffer.free()
-    free(buffer)
+    if let keyPool { keyPool.keep(buffer) } else { free(buffer) }
   }
 
   /// Makes this an unpositioned cursor of another view of the same database. It keeps its key buffer.

@@ -28,4 +28,6 @@ let treeNameMax = 32 << 10
 func isTreeName(_ name: String) -> Bool { 1...treeNameMax ~= name.utf8.count }
 
 /// Compares names as bytes. Swift's `==` treats a precomposed and a decomposed é as equal.
-func isSameName(_ a: String, _ b: String) -> Bool { a == b && a.utf8.elementsEqual(b.utf8) }
+func isSameName(_ a: String, _ b: String) -> Bool {
+  a.utf8.count == b.utf8.count && a.withNameBytes { a in b.withNameBytes { compareKeys(a, $0) == 0 } }
+}

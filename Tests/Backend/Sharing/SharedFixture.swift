@@ -21,6 +21,8 @@ struct SharedFixture {
     options.pageSize = 512
     // The tests of growth rely on a file that has capacity for several generations.
     options.reservesAhead = true
+    // Tests run their own checkpoints.
+    options.syncInterval = nil
     configure(&options)
     return try Database.open(path, options)
   }
@@ -63,13 +65,24 @@ extension Database {
   /// Overwrites every value with its generation's number. `syncs`: as a durable update, up to its sync.
   func write(generations: ClosedRange<UInt8>, syncs: Bool = false) throws {
     for generation in generations {
-      try write(syncs: syncs) { batch in
+      try write(syncs ? .durable : nil) { batch in
         let tree = try batch.openTree("t")
         for i in 0..<SharedFixture.keys {
           try batch.put(tree, Array("key \(i)".utf8), [UInt8](repeating: generation, count: i % 50 == 0 ? 2000 : 60))
         }
       }
     }
+  }
+
+  /// Commits without waiting for a sync.
+  @discardableResult func write(_ durability: Durability?, _ body: (WriteBatch) throws -> Void) throws -> PendingCommit
+  {
+    try beginBatch()
+    do { try body(batch) } catch {
+      abortBatch()
+      throw error
+    }
+    return try commitBatch(durability)
   }
 
   var generation: UInt8? { get throws { try Pinned(self).generation } }

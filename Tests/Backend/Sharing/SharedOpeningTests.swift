@@ -113,10 +113,10 @@ struct SharedOpeningTests {
     #expect(rename(fixture.path + ".next", fixture.path) == 0)
     #expect(try fixture.reader().generation == 7)
     #expect(try pinned.generation == 1)
-    #expect(throws: DatabaseError.replaced) { try reader.generation }
+    #expect(throws: DatabaseError.replaced) { try reader.read { try $0.treeNames() } }
     #expect(throws: DatabaseError.replaced) { try reader.treeStatistics() }
-    #expect(throws: DatabaseError.replaced) { try writer.generation }
-    #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
+    #expect(throws: DatabaseError.replaced) { try writer.read { try $0.treeNames() } }
+    #expect(throws: DatabaseError.replaced) { try writer.update(.published) { _ in } }
   }
 
   @Test(arguments: [false, true]) func readersOfAReplacedFileFailOnceTheNewFileIsOpenedInSingleProcessMode(
@@ -128,8 +128,10 @@ struct SharedOpeningTests {
     try Database.open(fixture.path + ".next").write(generations: 7...7)
     #expect(rename(fixture.path, fixture.path + ".old") == 0 && rename(fixture.path + ".next", fixture.path) == 0)
     #expect(try fixture.open { $0.readOnly = readOnly }.generation == 7)
-    #expect(throws: DatabaseError.replaced) { try reader.generation }
+    #expect(throws: DatabaseError.replaced) { try reader.read { try $0.treeNames() } }
     #expect(rename(fixture.path + ".old", fixture.path) == 0)
+    #expect(try reader.read { try $0.treeNames() } == ["t"])
+    reader.close()
     #expect(try fixture.reader().generation == 1)
   }
 
@@ -137,7 +139,7 @@ struct SharedOpeningTests {
     let writer = try fixture.writer()
     try Database.open(fixture.path + ".next").close()
     #expect(rename(fixture.path + ".next", fixture.path) == 0)
-    #expect(throws: DatabaseError.replaced) { try writer.write(generations: 2...2) }
+    #expect(throws: DatabaseError.replaced) { try writer.update(.published) { _ in } }
   }
 
   /// The last participant leaves while the opener waits for the `flock`. An unshared writer could have come in between.

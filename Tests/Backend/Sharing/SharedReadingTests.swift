@@ -36,8 +36,8 @@ struct SharedReadingTests {
     let database = try fixture.reader()
     var reader = try database.reader()
     for round in 0..<60 {
-      try writer.update { _ = try $0.tree("tree \(round)") }
-      if round % 7 == 3 { try writer.update { _ = try $0.dropTree("tree \(round - 2)") } }
+      try writer.update(.published) { _ = try $0.tree("tree \(round)") }
+      if round % 7 == 3 { try writer.update(.published) { _ = try $0.dropTree("tree \(round - 2)") } }
       var own = try writer.reader()
       #expect(try reader.read { try $0.treeNames() } == own.read { try $0.treeNames() })
     }

@@ -1,5 +1,6 @@
 /* A reader is stopped or killed before each instruction of nt_begin, while the test's process writes. */
 #include <sys/stat.h>
+#include <time.h>
 
 #include "generations.h"
 #include "trace.h"
@@ -10,8 +11,18 @@ enum { ATTEMPTS = 10 };
 typedef enum { CACHED_DESCRIPTOR, NEW_DESCRIPTOR } descriptor;
 
 static nt_db *writer;
+static time_t stopped_clock;
+
+/* The library calls this. A traced reader stops its clock, because the first nt_begin of each second takes a longer path. */
+time_t time(time_t *result) {
+  struct timespec now = {stopped_clock, 0};
+  if (!stopped_clock) clock_gettime(CLOCK_REALTIME, &now);
+  if (result) *result = now.tv_sec;
+  return now.tv_sec;
+}
 
 static void read_between_marks(void) {
+  stopped_clock = time(NULL);
   nt_db *db = open_as("db", READER);
   for (;;) {
     mark();
@@ -122,15 +133,19 @@ static void reader_stops_with_new_descriptor(void) { stop_at_each_instruction(NE
 static void reader_dies_with_cached_descriptor(void) { kill_at_each_instruction(CACHED_DESCRIPTOR); }
 static void reader_dies_with_new_descriptor(void) { kill_at_each_instruction(NEW_DESCRIPTOR); }
 
+enum { BATCHES_PER_SECOND = 10 };
+
 static void read_in_batches(void) {
+  stopped_clock = time(NULL);
   nt_db *db = open_as("db", READER);
-  for (;;) {
+  for (int batch = 0;; batch++) {
     mark();
+    if (batch % BATCHES_PER_SECOND == 0) stopped_clock++;
     for (int i = 0; i < 10; i++) verify_latest(db);
   }
 }
 
-static void transactions_make_no_system_call(void) {
+static void transactions_make_one_system_call_a_second(void) {
   create_file("db");
   writer = open_as("db", WRITER);
   child reader = spawn_traced(read_in_batches);
@@ -141,6 +156,7 @@ static void transactions_make_no_system_call(void) {
     commit(1);
     CHECK(stat("db", &after) == 0);
     while (step_system_call(reader)) stops++;
+    if (batch % BATCHES_PER_SECOND == 0) stops -= 2;
     /* The first batches grow the heap. After the file has grown, one call asks for its size. */
     CHECK(batch < 20 || stops == MARK_STOPS || (after.st_size > before.st_size && stops == MARK_STOPS + 2));
   }
@@ -149,4 +165,4 @@ static void transactions_make_no_system_call(void) {
 
 const test reader_step_tests[] = {TEST(reader_stops_with_cached_descriptor), TEST(reader_stops_with_new_descriptor),
                                   TEST(reader_dies_with_cached_descriptor),  TEST(reader_dies_with_new_descriptor),
-                                  TEST(transactions_make_no_system_call),    {0}};
+                                  TEST(transactions_make_one_system_call_a_second), {0}};

@@ -29,7 +29,7 @@ extension Database {
   func transactionToSync() throws(DatabaseError) -> UInt64 {
     try withWriter { (writer) throws(DatabaseError) in
       try writer.checkWritable()
-      return readers.current.pointee.transaction.load(ordering: .relaxed)
+      return writer.newestTransaction
     }
   }
 
@@ -78,8 +78,8 @@ extension Database {
 
   private func finishCheckpoint(_ writer: inout Writer) {
     endTurnIfIdle(&writer)
-    // Schedule a retry if a full disk may have failed the checkpoint. A turn ends only when its updates are durable.
-    if store.rejectsOverwrites { scheduleSync(&writer) }
+    // Schedule a retry if a full disk may have failed the checkpoint. The end of a turn and hidden commits wait for it.
+    if store.rejectsOverwrites, mode == .turnWriter || writer.hidden != nil { scheduleSync(&writer) }
   }
 
   /// An earlier release opens the newest checkpoint whose format it knows. After a format upgrade, the older meta page
@@ -105,7 +105,7 @@ extension Database {
     // Skip the checkpoint unless this process holds the turn or is starting one, because another process may be
     // writing. A turn that has failed to start leaves no update to save.
     guard mode != .turnWriter || writer.turn.isHeld || writer.unsettled != nil else { return nil }
-    let snapshot = readers.current
+    let snapshot = writer.newest
     let transaction = snapshot.pointee.transaction.load(ordering: .relaxed)
     guard force || transaction != writer.checkpoints.durable else { return nil }
     var meta = Meta(
@@ -127,7 +127,7 @@ extension Database {
       groups[i].words = PublishedPages(space).words(of: groups[i].group)
     }
     var work = writer.checkpoints.begin(meta, groups: groups)
-    work.export = writer.exporter?.deferred
+    work.export = writer.hidden?.export
     return work
   }
 
@@ -141,9 +141,7 @@ extension Database {
     let transaction = work.meta.transaction
     let written: Meta
     do throws(DatabaseError) {
-      written = try checkpointer.write(work) {
-        readers.current.pointee.transaction.load(ordering: .relaxed) != transaction
-      }
+      written = try checkpointer.write(work) { withWriter { $0.newestTransaction } != transaction }
     } catch {
       withWriter { abandon(work, after: error, &$0) }
       throw error
@@ -153,9 +151,7 @@ extension Database {
       writer.sharedFormat.noteCheckpoint(slot: work.slot, isShared: work.meta.isShared)
       // Record this checkpoint, so that a retry of a failed `settle` continues from it.
       if writer.unsettled != nil { writer.unsettled = written }
-      if let export = mutant(.newestSnapshotExported) ? writer.exporter?.deferred : work.export {
-        writer.exporter?.noteSynced(export)
-      }
+      reveal(after: work, &writer)
       turns?.lock.noteSynced(transaction)
       writer.statistics.checkpoints += 1
       publishStatistics(&writer)

@@ -8,7 +8,7 @@ struct PendingCheckpoint {
   var groups: [(group: Int, words: [UInt64])]
   /// Bytes published since the previous checkpoint.
   var bytes: UInt64
-  /// The pinned snapshot, if its export waits for this checkpoint.
+  /// The pinned snapshot, if it is hidden from readers.
   var export: Export?
 }
 

@@ -47,7 +47,7 @@ extension Database {
     readers.participant?.admitOthers()
     writer.isClosed = true
     let last = writer.snapshots.take()
-    Snapshot.fill(last, transaction: publishedTransaction + 1, limit: 0, roots: [], names: TreeNames([]))
+    Snapshot.fill(last, transaction: writer.newestTransaction + 1, limit: 0, roots: [], names: TreeNames([]))
     show(last, &writer)
     readers.isClosing = true
     publishStatistics(&writer)
@@ -65,7 +65,7 @@ extension Database {
 
   /// Under the checkpoint lock.
   func savePublished() -> DatabaseError? {
-    guard withWriter({ !$0.isClosed && $0.unsettled == nil && publishedTransaction != $0.checkpoints.durable }) else {
+    guard withWriter({ !$0.isClosed && $0.unsettled == nil && $0.newestTransaction != $0.checkpoints.durable }) else {
       return nil
     }
     do throws(DatabaseError) { try checkpointLocked() } catch { return error }
@@ -81,7 +81,7 @@ extension Database {
   private func closeFile() {
     // A pin of the final, empty snapshot does not keep the file open. In a follower every pin does: its readers never
     // pin the final snapshot, whose number may equal that of a real snapshot.
-    guard readers.pinned().allSatisfy({ $0 == publishedTransaction && !mode.follows }) else { return }
+    guard readers.pinned().allSatisfy({ $0 == visibleTransaction && !mode.follows }) else { return }
     readers.follower?.releaseBlocks()
     readers.participant?.detach()
     closeStores()

@@ -9,7 +9,7 @@ extension Database {
   /// Whether a crash has interrupted `format`. Such a file has no valid meta page, is no longer than a new file, and
   /// contains only zeros apart from the first meta page and the bitmap headers. Any other file may hold data and must
   /// not be overwritten.
-  static func isUnfinished(_ store: any PageStore) -> Bool {
+  static func isUnfinished(_ store: any MappedFile) -> Bool {
     guard store.size <= sizeAtCreation else { return false }
     let bytes = UnsafeRawBufferPointer(start: store.base, count: Int(store.size))
     guard store.size >= UInt64(metaSize) else { return bytes.allSatisfy { $0 == 0 } }

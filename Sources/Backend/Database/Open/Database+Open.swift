@@ -19,14 +19,18 @@ extension Database {
     Forks.delay()
     defer { Forks.allow() }
     let (store, participant) = try openFile(path, options, inherited)
+    let watch = PathWatch(path, store, participant, options, parents: inherited?.pathWatch)
+    let database: Database
     do throws(DatabaseError) {
-      return try Database(
-        store, participant, path: path, mode: store.mode, options: options, savesAtClose: options.savesAtClose)
+      database = try Database(
+        store, participant, watch, path: path, mode: store.mode, options: options, savesAtClose: options.savesAtClose)
     } catch {
       participant?.abandon()
       store.close()
       throw error
     }
+    if participant == nil, inherited == nil { SharedFile.noteReplacement(of: path) }
+    return database
   }
 
   /// The last step of opening: a writer completes recovery, and other processes are admitted.

@@ -1,5 +1,7 @@
 // Recovery: finds the file's last checkpoint, and makes it safe to write after it.
 
+import CNeedletail
+import Glibc
 import NeedletailThreads
 import Synchronization
 
@@ -87,9 +89,7 @@ extension Database {
         throw .noValidMeta(
           path: path, detail: "the file's counters are exhausted; reset them with needletail db compact")
       }
-      if readers.current.pointee.transaction.load(ordering: .relaxed) < next {
-        republish(&writer, transaction: next)
-      }
+      if writer.newestTransaction < next { republish(&writer, transaction: next) }
       return try pin(&writer, force: true)
     }
     if let work { try finish(work) }
@@ -97,7 +97,7 @@ extension Database {
 
   /// Publishes the current state again, with a new transaction number and the current file size.
   func republish(_ writer: inout Writer, transaction: UInt64) {
-    let current = readers.current
+    let current = writer.newest
     let snapshot = writer.snapshots.take()
     Snapshot.fill(
       snapshot, transaction: transaction, limit: PageID(space.pages), roots: current.pointee.rootList,
@@ -105,9 +105,27 @@ extension Database {
     show(snapshot, &writer)
   }
 
+  /// Throws unless the file has a checkpoint that opens, or is new and may be formatted. No process may be writing it.
+  static func validate(_ descriptor: Int32, path: String, mayFormat: Bool) throws(DatabaseError) {
+    let size = Int(nt_file_size(descriptor))
+    if size <= 0, mayFormat { return }
+    guard size > 0 else { throw .notADatabase(path: path) }
+    guard let base = mmap(nil, size, PROT_READ, MAP_SHARED, descriptor, 0), base != MAP_FAILED else {
+      throw .reservation(bytes: UInt64(size), errno: errno)
+    }
+    defer { munmap(base, size) }
+    let file = TemporaryMapping(base: base, size: UInt64(size))
+    if !mayFormat || !isUnfinished(file) { _ = try recover(file, path: path) }
+  }
+
+  private struct TemporaryMapping: MappedFile {
+    let base: UnsafeRawPointer
+    let size: UInt64
+  }
+
   /// Loads the last checkpoint. `exported`: the snapshot that readers in other processes may still be using.
   static func recover(
-    _ store: any PageStore, path: String, exported: Descriptor.Summary? = nil
+    _ store: any MappedFile, path: String, exported: Descriptor.Summary? = nil
   ) throws(DatabaseError) -> Recovered {
     let (meta, slot, pageSize) = try chooseMeta(store, path: path)
     let geometry = try PageGeometry(pageSize: pageSize)
@@ -132,7 +150,7 @@ extension Database {
   /// the other meta page is zeroed and its bitmap is newer than `meta`, which proves that the zeroed page was newer
   /// too.
   private static func isOtherMetaInvalid(
-    _ meta: Meta, slot: Int, store: any PageStore, free: FreeSpace, path: String
+    _ meta: Meta, slot: Int, store: any MappedFile, free: FreeSpace, path: String
   ) throws(DatabaseError) -> Bool {
     let pageSize = free.geometry.pageSize
     let page = store.base + FileLayout.metaOffset(slot: 1 - slot, pageSize: pageSize)
@@ -174,7 +192,7 @@ extension Database {
         + problem.reason.rawValue)
   }
 
-  private static func chooseMeta(_ store: any PageStore, path: String) throws(DatabaseError) -> (Meta, Int, Int) {
+  private static func chooseMeta(_ store: any MappedFile, path: String) throws(DatabaseError) -> (Meta, Int, Int) {
     try chooseMeta(fileSize: store.size, path: path) { store.base + $0 }
   }
 
@@ -208,7 +226,7 @@ extension Database {
 
   /// Loads the bitmap of the chosen meta page. Marked pages are live, and all others are free.
   private static func loadBitmap(
-    _ free: inout FreeSpace, _ meta: Meta, area: Int, store: any PageStore
+    _ free: inout FreeSpace, _ meta: Meta, area: Int, store: any MappedFile
   ) throws(DatabaseError) {
     let pageSize = free.geometry.pageSize
     let (pages, groupPages) = (Int(meta.pages), free.groupPages)

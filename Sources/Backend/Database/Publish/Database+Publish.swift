@@ -4,7 +4,7 @@ import NeedletailThreads
 import Synchronization
 
 extension Database {
-  func publish(defersExport: Bool) throws(DatabaseError) {
+  func publish(afterSync: Bool) throws(DatabaseError) {
     // A checkpoint may have failed since the batch began.
     if !mutant(.commitsAfterFailedCheckpoint) { try writer.checkWritable() }
     try awaitWrite()
@@ -20,7 +20,7 @@ extension Database {
       }
       throw error
     }
-    publishSnapshot(defersExport: defersExport)
+    publishSnapshot(afterSync: afterSync)
     writer.published.set(batch.replaced.runs, isLive: false) { ($0.first, $0.count) }
     becameLive(sealed.numbers)
     for (first, run) in batch.scratch.overflows {
@@ -94,7 +94,7 @@ extension Database {
     writer.statistics.bytesWritten += bytes
   }
 
-  private func publishSnapshot(defersExport: Bool) {
+  private func publishSnapshot(afterSync: Bool) {
     let new = writer.snapshots.take()
     batch.catalog.numberRoots(batch.scratch)
     if batch.catalog.hasNewNames { writer.names.update(batch.catalog.names) }
@@ -102,28 +102,7 @@ extension Database {
     Snapshot.fill(
       new, transaction: batch.transaction, limit: PageID(space.pages), roots: batch.catalog.roots,
       words: batch.words, names: writer.names)
-    show(new, &writer, defersExport: defersExport)
-  }
-
-  /// Publishes a filled snapshot. With `defersExport`, its checkpoint exports it. Readers then never see a durable commit
-  /// that the next writer would undo after a kill.
-  func show(_ snapshot: SnapshotPointer, _ writer: inout Writer, defersExport: Bool = false) {
-    let old = readers.current
-    if old.pointee.base != store.base {
-      writer.lastWithOldMapping = old.pointee.transaction.load(ordering: .relaxed)
-    }
-    snapshot.pointee.base = store.base
-    writer.published.follow(pages: space.pages, layout: space.layout)
-    readers.publish(snapshot)
-    writer.needsBarrier = true
-    writer.snapshots.retire(old)
-    // Do not export the empty snapshot of `close`, because other processes keep reading the last state.
-    guard let exporter = writer.exporter, !writer.isClosed else { return }
-    let export = Export(snapshot, version: writer.version, &space)
-    guard !defersExport else { return exporter.deferUntilSynced(export) }
-    // Another process may see the snapshot and call `sync` at once.
-    turns?.lock.noteUnsynced()
-    exporter.export(export)
+    show(new, &writer, afterSync: afterSync)
   }
 
   func offset(of id: PageID) -> UInt64 { UInt64(id) << geometry.shift }

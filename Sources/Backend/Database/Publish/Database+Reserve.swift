@@ -8,7 +8,7 @@ import Synchronization
 extension Database {
   /// The reserve: enough pages to edit both ends of a range in the deepest tree.
   var spare: Int {
-    let snapshot = readers.current
+    let snapshot = writer.newest
     let level = (0..<snapshot.pointee.treeCount).reduce(0) { max($0, Int(snapshot.pointee.roots[$1].level)) }
     return mutant(.lastPagesGiven) ? 0 : 2 * (level + 3)
   }

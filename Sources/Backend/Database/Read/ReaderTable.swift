@@ -119,9 +119,9 @@ final class ReaderTable: @unchecked Sendable {
     }
   }
 
-  /// Nil unless the database is shared. The caller frees it.
+  /// Nil unless another process writes. The caller frees it.
   fileprivate func makeSharedPin(for slot: SharedWord) -> UnsafeMutablePointer<SharedPin>? {
-    guard let participant else { return nil }
+    guard let participant, let follower else { return nil }
     let pin = UnsafeMutablePointer<SharedPin>.allocate(capacity: 1)
     pin.initialize(to: SharedPin(participant.memory, slot: slot, closing: closing, follower: follower))
     return pin
@@ -196,10 +196,11 @@ package struct ReaderHandle {
   private let meter: MissMeter
   private let fingers: Fingers
   private let shared: UnsafeMutablePointer<SharedPin>?
+  private let pathWatch: Unmanaged<PathWatch>?
 
   init(
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
-    tables: ReadTables, checks: LeafChecks, cache: PageCache?
+    tables: ReadTables, checks: LeafChecks, cache: PageCache?, pathWatch: PathWatch?
   ) {
     (verified, hints, meter) = (tables.verified?.with(checks), tables.hints, MissMeter(cache))
     fingers = Fingers(meter, seekHints: tables.seekHints)
@@ -211,14 +212,32 @@ package struct ReaderHandle {
     self.table = .passRetained(table)
     usesMembarrier = table.usesMembarrier
     shared = table.makeSharedPin(for: slot)
+    self.pathWatch = pathWatch.map { .passUnretained($0) }
   }
 
   /// Pins the published snapshot. Not nested: one pin at a time per handle.
   package func pin() -> SnapshotView { _fastPath(shared == nil) ? pinPublished() : pinShared() }
 
+  /// As `pin`, for an embedding program: the snapshot carries `replaced` if the path now names another file that opens.
+  @inline(__always) package func pinAtPath() -> SnapshotView {
+    if let pathWatch, _slowPath(pathWatch._withUnsafeGuaranteedRef { $0.isDue }),
+      let failure = Self.look(pathWatch, table)
+    {
+      return view(of: failure)
+    }
+    return pin()
+  }
+
+  @inline(never) private static func look(_ watch: Unmanaged<PathWatch>, _ table: Unmanaged<ReaderTable>)
+    -> SnapshotPointer?
+  {
+    let (watch, table) = (watch.takeUnretainedValue(), table.takeUnretainedValue())
+    return !table.isClosing && table.database?.home.isHere == true && watch.isReplaced() ? watch.failure : nil
+  }
+
   /// Out of line, so that an unshared pin saves no registers for a call.
   @inline(never) private func pinShared() -> SnapshotView {
-    guard let snapshot = shared?.pointee.pin() else { return pinPublished() }
+    let snapshot = shared.unsafelyUnwrapped.pointee.pin()
     fingers.enter(snapshot.pointee.transaction.load(ordering: .relaxed))
     return view(of: snapshot)
   }

@@ -22,7 +22,7 @@ struct Snapshot: ~Copyable {
   /// The value of `TreeNames.naming` when `labels` was filled. Labels rarely change, and are copied only after a
   /// change.
   var naming = 0
-  /// Why a reader of a shared database got no snapshot.
+  /// Why a reader got no snapshot.
   var failure: DatabaseError?
 
   init() {
@@ -116,11 +116,11 @@ package struct SnapshotView {
   /// The fingers go, because their leaves may have passed fewer checks.
   package mutating func checkEntries() { (verified, fingers) = (verified?.with(.entries), nil) }
 
-  /// 0 if the pin of a shared database has failed: `checkOpen` has the error.
+  /// 0 if the pin has failed: `checkOpen` has the error.
   package var transaction: UInt64 { snapshot.pointee.transaction.load(ordering: .relaxed) }
   package func word(_ i: Int) -> UInt64 { snapshot.pointee.words[i] }
 
-  /// Throws if the pin found no snapshot: the database is closed, or it is shared and was replaced or cannot be mapped.
+  /// Throws if the pin found no snapshot: the database is closed, was replaced, or cannot be mapped.
   @inline(__always) package func checkOpen() throws(DatabaseError) {
     if _slowPath(snapshot.pointee.limit == 0) { throw snapshot.pointee.failure ?? .closed }
   }
@@ -188,6 +188,14 @@ extension Snapshot {
     fill(
       snapshot, transaction: meta.transaction, limit: limit, roots: meta.trees.map { $0.root },
       words: UserWords { $0 < meta.words.count ? meta.words[$0] : 0 }, names: names)
+  }
+
+  /// Makes a snapshot without trees that carries an error.
+  static func fail(_ snapshot: SnapshotPointer, with error: DatabaseError) {
+    fill(snapshot, transaction: 0, limit: 0, roots: [], names: TreeNames([]))
+    (snapshot.pointee.naming, snapshot.pointee.failure) = (0, error)
+    // An empty tree's view needs an address, but reads nothing.
+    snapshot.pointee.base = UnsafeRawPointer(snapshot)
   }
 
   var rootList: [TreeRoot] { (0..<treeCount).map { roots[$0] } }

@@ -30,7 +30,7 @@ extension Database {
     }
   }
 
-  /// Whether a published or pinned snapshot still refers to a previous mapping of the file.
+  /// Whether the visible or a pinned snapshot still refers to a previous mapping of the file.
   private func isOldMappingNeeded(_ writer: borrowing Writer) -> Bool {
     readers.current.pointee.base != store.base || readers.pinned().contains { $0 <= writer.lastWithOldMapping }
   }
@@ -65,12 +65,9 @@ extension Database {
     var pins = InlineArray<5, UInt64?>(repeating: nil)
     pins[0] = mutant(.durableNotPinned) ? nil : writer.checkpoints.durable
     pins[1] = mutant(.checkpointInFlightNotPinned) ? nil : writer.checkpoints.inFlight
-    pins[2] = publishedTransaction
-    if let exporter = writer.exporter {
-      // Readers can begin on the previous export until a checkpoint replaces it.
-      pins[3] = exporter.deferred == nil || mutant(.previousExportNotPinned) ? nil : exporter.exportedTransaction
-      pins[4] = writer.sharedFormat.heldForEarlierReleases
-    }
+    pins[2] = writer.newestTransaction
+    pins[3] = writer.hidden == nil || mutant(.visibleNotPinned) ? nil : visibleTransaction
+    if writer.exporter != nil { pins[4] = writer.sharedFormat.heldForEarlierReleases }
     for i in pins.indices {
       let new = pins[i] ?? ReaderTable.idle
       if writer.ownPins[i] != new { writer.epochs.move(from: exchange(&writer.ownPins[i], with: new), to: new) }

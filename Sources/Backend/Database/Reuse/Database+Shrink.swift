@@ -217,7 +217,7 @@ extension Database {
     withRole { writer in
       if !reclaimFromDeadReaders(&writer) { reclaim(&writer) }
       guard writer.latch == nil, !writer.isClosed, space.forget(from: goal) else { return false }
-      republish(&writer, transaction: readers.current.pointee.transaction.load(ordering: .relaxed) + 1)
+      republish(&writer, transaction: writer.newestTransaction + 1)
       return true
     }
   }

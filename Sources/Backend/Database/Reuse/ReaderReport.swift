@@ -25,7 +25,7 @@ extension Database {
     guard home.isHere else { return [] }
     return withRole { writer in
       guard !writer.isClosed, !mode.follows else { return [] }
-      let published = readers.current.pointee.transaction.load(ordering: .relaxed)
+      let published = visibleTransaction
       var reports: [ReaderReport] = []
       func add(_ slot: Int, _ transaction: UInt64, process: Int32?) {
         guard transaction < published else { return }

@@ -3,7 +3,7 @@
 //   a page that was part of transactions [born, freed) is reusable iff no pinned epoch e has born ≤ e < freed.
 //
 // The pinned epochs are the transactions of the readers' snapshots, the durable checkpoint, the checkpoint in flight,
-// and the published and exported snapshots, which a reader may be about to pin. So even a long reader does not retain
+// and the newest and the visible snapshot, which a reader may be about to pin. So even a long reader does not retain
 // pages that were written after its snapshot.
 
 struct FreedPage: Equatable {

@@ -8,8 +8,8 @@ import NeedletailThreads
 
 /// One call, from its submission until its task resumes.
 final class AsyncRequest: Sendable {
-  /// Returns the transaction that must be durable before the call returns, if any.
-  typealias Work = @Sendable (Database) throws -> UInt64?
+  /// Returns the commit that must be complete before the call returns, if any.
+  typealias Work = @Sendable (Database) throws -> PendingCommit?
   typealias Continuation = CheckedContinuation<Void, any Error>
 
   private enum State {
@@ -49,7 +49,7 @@ final class AsyncRequest: Sendable {
   // `start` and `sync` are not inlined, so that their references to the database end before the task resumes. The task
   // may release the database and expect the file to be closed.
 
-  @inline(never) fileprivate func start() throws -> UInt64? {
+  @inline(never) fileprivate func start() throws -> PendingCommit? {
     let started: (database: Database, work: Work)? = state.withLock { state in
       guard case .waiting(let database, let work, let continuation) = state else { return nil }
       state = .running(database, continuation)
@@ -59,9 +59,9 @@ final class AsyncRequest: Sendable {
     return try started.work(started.database)
   }
 
-  @inline(never) fileprivate func sync(_ transaction: UInt64) throws {
+  @inline(never) fileprivate func sync(_ commit: PendingCommit) throws {
     guard case .running(let database, _) = state.withLock({ $0 }) else { return }
-    try database.makeDurable(transaction)
+    try database.complete(commit)
   }
 
   fileprivate func finish(_ result: Result<Void, any Error>) {
@@ -92,7 +92,7 @@ final class AsyncQueue: @unchecked Sendable {
     return waiting.count
   }
 
-  /// Runs `work` on the queue's thread. Returns when the transaction that `work` returns, if any, is durable.
+  /// Runs `work` on the queue's thread. Returns when the commit that `work` returns, if any, is complete.
   func run(on database: Database, _ work: @escaping AsyncRequest.Work) async throws {
     // Reject a forked child before locking: it lacks the queue's thread, and may have inherited the mutex locked.
     try database.checkHome()
@@ -124,17 +124,17 @@ final class AsyncQueue: @unchecked Sendable {
 
   private func serve() {
     while let round = nextRound() {
-      var unsynced: [(request: AsyncRequest, transaction: UInt64)] = []
+      var unsynced: [(request: AsyncRequest, commit: PendingCommit)] = []
       for request in round {
         let outcome = Result { try request.start() }
-        if case .success(let transaction?) = outcome {
-          unsynced.append((request, transaction))
+        if case .success(let commit?) = outcome, commit.mustWait {
+          unsynced.append((request, commit))
         } else {
           request.finish(outcome.map { _ in })
         }
       }
       // The first checkpoint covers the whole round. If it fails, each request gets the error that `sync` would throw.
-      for (request, transaction) in unsynced { request.finish(Result { try request.sync(transaction) }) }
+      for (request, commit) in unsynced { request.finish(Result { try request.sync(commit) }) }
     }
   }
 

@@ -10,20 +10,27 @@ extension Database {
   ///
   /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. Writers run one at a
   /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, and `inUse`
-  /// inside another update on this thread or in a forked child. `syncs`: the caller will make the batch durable next.
-  /// If writers take turns, readers see it only then.
-  package func write<R>(syncs: Bool = false, _ body: (WriteBatch) throws -> R) throws -> R {
+  /// inside another update on this thread or in a forked child.
+  package func write<R>(_ body: (WriteBatch) throws -> R) throws -> R {
     try beginBatch()
     let result: R
     do { result = try body(batch) } catch {
       abortBatch()
       throw error
     }
-    try commitBatch(syncs: syncs)
+    try commitBatch(nil)
     return result
   }
 
-  // The steps of `write` and `OpenWrite`. They are inlined because every put of the server runs them.
+  /// Begins the batch of an embedding program.
+  func beginUpdate(_ durability: Durability, turnBy_ns: UInt64 = .max) throws(DatabaseError) {
+    try checkOutsideUpdate()
+    if !readers.isClosing, !mode.isReadOnly { try pathWatch?.checkName(before: durability) }
+    checkpointIfFull()
+    try beginBatch(turnBy_ns: turnBy_ns)
+  }
+
+  // The steps of `write`, `update` and `OpenWrite`. They are inlined because every put of the server runs them.
 
   /// Takes the role and opens the batch. Unless it throws, `commitBatch` or `abortBatch` must follow.
   @inline(__always) func beginBatch(turnBy_ns: UInt64 = .max) throws(DatabaseError) {
@@ -37,31 +44,37 @@ extension Database {
     }
     do throws(DatabaseError) {
       try writer.checkWritable()
-      if let exporter = writer.exporter { try checkReaders(exporter) }
+      if let exporter = writer.exporter { checkReaders(exporter) }
     } catch {
-      leaveRole(syncs: false)
+      leaveRole(nil)
       throw error
     }
     if mayReclaim(&writer) { reclaim(&writer) }
-    batch.open(after: readers.current, base: store.base, names: writer.names.list)
+    batch.open(after: writer.newest, base: store.base, names: writer.names.list)
     writer.batchPhase = .open
     unlockWriter()
   }
 
-  /// Publishes the batch, or discards it and throws.
-  @inline(__always) func commitBatch(syncs: Bool) throws(DatabaseError) {
+  /// Publishes the batch, or discards it and throws. Without a `durability`, the caller runs its own checkpoints.
+  @discardableResult @inline(__always)
+  func commitBatch(_ durability: Durability?) throws(DatabaseError) -> PendingCommit {
     do throws(DatabaseError) {
       if let failure = batch.failure { throw failure }
       // The process may have forked since `beginBatch`.
       try checkHome()
       lockWriter()
-      if batch.isChanged { try publish(defersExport: syncs && mode == .turnWriter && !mutant(.exportsBeforeSync)) }
+      if batch.isChanged { try publish(afterSync: durability == .durable) }
     } catch {
       abortBatch()
       throw error
     }
+    if durability == .published, batch.isChanged { pathWatch?.noteUnsyncedCommit() }
     batch.close(isPublished: batch.isChanged)
-    leaveRole(syncs: syncs)
+    // A batch without changes publishes nothing, but waits for the state that it has read.
+    let commit = PendingCommit(
+      transaction: writer.newestTransaction, durability: durability ?? .published, awaited: writer.hidden?.awaited)
+    leaveRole(durability)
+    return commit
   }
 
   func abortBatch() {
@@ -74,15 +87,15 @@ extension Database {
     batch.abandon()
     for id in space.releaseAllHeld() where !mutant(.abandonedSpillsKept) { release(id, count: 1) }
     batch.close(isPublished: false)
-    leaveRole(syncs: false)
+    leaveRole(nil)
   }
 
-  @inline(__always) private func leaveRole(syncs: Bool) {
+  @inline(__always) private func leaveRole(_ durability: Durability?) {
     writer.batchPhase = .closed
     publishStatistics(&writer)
     if let turns { leaveTurn(turns) }
-    // Without a background thread, this one syncs. Other writers would otherwise wait for the turn indefinitely.
-    let mustSync = if case .some = backgroundSync, !syncs { !scheduleSync(&writer) } else { false }
+    // A turn ends only when its updates are durable. If no background thread can be started, this one syncs.
+    let mustSync = (durability == .published || (durability == nil && mode == .turnWriter)) && !scheduleSync(&writer)
     unlockRoleAndWriter()
     // As in the background, an error that latches the writer is reported by the next update.
     if _slowPath(mustSync) { try? checkpoint() }

@@ -46,11 +46,10 @@ package struct OpenWrite {
   /// Overrides `DatabaseOptions.updateMemory` for this transaction.
   package func setMemory(bytes: Int?) { batch.setMemory(bytes: bytes) }
 
-  package func commit(_ durability: Durability) throws(DatabaseError) {
+  /// Ends the writer's role. The caller must pass the result to `Database.complete`.
+  package func commit(_ durability: Durability) throws(DatabaseError) -> PendingCommit {
     database.role.adopt()
-    let newest = batch.transactionToSync
-    try database.commitBatch(syncs: durability == .durable)
-    if durability == .durable { try database.makeDurable(newest) }
+    return try database.commitBatch(durability)
   }
 
   package func abort() {
@@ -65,9 +64,7 @@ package struct OpenWrite {
   /// A tree without entries if `place` is nil.
   package func slice(_ place: TreePlace?) throws(DatabaseError) -> TreeSlice {
     guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), packedID: 0) }
-    return try withBatch { (batch) throws(DatabaseError) in
-      TreeSlice(view: try batch.view(place.id), packedID: place.packedID)
-    }
+    return try withBatch { (batch) throws(DatabaseError) in try batch.slice(place) }
   }
 
   package func treeNames() throws(DatabaseError) -> [String] {
@@ -95,8 +92,8 @@ package struct OpenWrite {
     _ = try edit { (batch) throws(DatabaseError) in try batch.removeTree(name) }
   }
 
-  package func deleteAll(in place: TreePlace) throws(DatabaseError) {
-    _ = try edit { (batch) throws(DatabaseError) in try batch.deleteAll(in: place) }
+  package func deleteAll(in place: TreePlace, named name: String) throws(DatabaseError) {
+    _ = try edit { (batch) throws(DatabaseError) in try batch.deleteAll(in: place, named: name) }
   }
 
   package func put(
@@ -125,9 +122,10 @@ package struct OpenWrite {
 extension Database {
   /// Waits for the previous write transaction. Throws as `write` does, or `turnTimedOut` if another process still has the turn at
   /// the monotonic time `turnBy_ns`.
-  package func beginWrite(turnBy_ns: UInt64 = .max) throws(DatabaseError) -> OpenWrite {
-    checkpointIfFull()
-    try beginBatch(turnBy_ns: turnBy_ns)
+  package func beginWrite(_ durability: Durability = .durable, turnBy_ns: UInt64 = .max) throws(DatabaseError)
+    -> OpenWrite
+  {
+    try beginUpdate(durability, turnBy_ns: turnBy_ns)
     role.adopt()
     return OpenWrite(self)
   }

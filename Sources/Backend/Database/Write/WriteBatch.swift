@@ -40,7 +40,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) var descent = Descent()
   @exclusivity(unchecked) var expected = ExpectedLeaves()
   @exclusivity(unchecked) var cursorEdit = CursorEdit()
-  @exclusivity(unchecked) var keyTypes = KeyTypeMarks()
+  @exclusivity(unchecked) var keyTypes = KeyTypeUses()
   let buffers: EditBuffers
 
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }

@@ -30,7 +30,7 @@ private func refuseClosed(_ folder: String, _ checks: Checks) throws {
       $0 as? DatabaseError == .closed || $0 as? SnapshotError == .database(.closed)
     }
   }
-  refuses("an update") { try database.update { _ in } }
+  refuses("an update") { try database.update(.published) { _ in } }
   refuses("a durable update") { try database.update(.durable) { _ in } }
   refuses("sync") { try database.sync() }
   refuses("a new reader") { _ = try database.reader() }

@@ -11,7 +11,7 @@ func deletingFromAFullFile(_ folder: String, _ checks: Checks) throws {
     defer { database.close() }
     // More trees than have a root of their own: some are flat, some are not.
     let trees = (0..<60).map { "\($0)" }
-    try database.update { update in
+    try database.update(.published) { update in
       for tree in trees {
         let tree = try update.tree(tree)
         for i in 100..<150 { try update.put(bytes("\(i)").span.bytes, bytes("v").span.bytes, in: tree) }
@@ -21,7 +21,7 @@ func deletingFromAFullFile(_ folder: String, _ checks: Checks) throws {
     for length in [100_000, 3000, 10] {
       checks.refuses("filling a file with values of \(length) bytes, pages of \(pageSize)") {
         while put < 1_000_000 {
-          try database.update { update in
+          try database.update(.published) { update in
             let tree = try update.tree(trees[put % trees.count])
             for _ in 0..<20 {
               put += 1
@@ -36,12 +36,14 @@ func deletingFromAFullFile(_ folder: String, _ checks: Checks) throws {
     }
     for i in stride(from: 100, to: 150, by: 10) {
       for tree in trees {
-        try database.update { update in
+        try database.update(.published) { update in
           checks.expect(try update.delete(bytes("\(i)").span.bytes, in: update.tree(tree)), "a deletion in a full file")
         }
       }
     }
-    for tree in trees { try database.update { checks.expect(try $0.dropTree(tree), "a tree dropped in a full file") } }
+    for tree in trees {
+      try database.update(.published) { checks.expect(try $0.dropTree(tree), "a tree dropped in a full file") }
+    }
     try database.set("k", String(repeating: "v", count: 500_000))
     checks.expect(try database.check().isClean, "the file is sound")
   }

@@ -22,7 +22,7 @@ func runAgain(_ arguments: String...) throws -> Process {
 extension Database {
   /// Publishes one entry.
   func set(_ key: String, _ value: String = "v", in tree: String = "t") throws {
-    try update { try $0.put(bytes(key).span.bytes, bytes(value).span.bytes, in: $0.tree(tree)) }
+    try update(.published) { try $0.put(bytes(key).span.bytes, bytes(value).span.bytes, in: $0.tree(tree)) }
   }
 }
 

@@ -16,7 +16,7 @@ func leave(_ path: String, by way: String) throws {
   case "exit-beside-an-update":
     let begun = DispatchSemaphore(value: 0)
     Thread.detachNewThread {
-      try? database.update { _ in
+      try? database.update(.published) { _ in
         begun.signal()
         usleep(100_000)
       }

@@ -16,7 +16,7 @@ func manyDatabases(_ folder: String, _ checks: Checks) throws {
   // Those opened late grow as well.
   if let last = databases.last {
     let value = [UInt8](repeating: 7, count: 40 << 20)
-    try last.update { try $0.put(bytes("large").span.bytes, value.span.bytes, in: $0.tree("t")) }
+    try last.update(.published) { try $0.put(bytes("large").span.bytes, value.span.bytes, in: $0.tree("t")) }
     checks.expect(last.statistics.fileBytes > 40 << 20, "the last database grows")
   }
   for database in databases { database.close() }

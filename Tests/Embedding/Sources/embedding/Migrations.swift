@@ -18,7 +18,7 @@ private func open(_ path: String) throws -> Database {
 private func create(_ path: String) throws {
   let database = try open(path)
   defer { database.close() }
-  try database.update {
+  try database.update(.published) {
     for id in 0..<rows { try $0.put(id, "issue \(id)" + String(repeating: ".", count: 50), in: narrow) }
   }
 }

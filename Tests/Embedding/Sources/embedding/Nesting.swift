@@ -6,11 +6,11 @@ func nestedCalls(_ folder: String, _ checks: Checks) throws {
   let path = folder + "/db"
   let database = try Database.open(path)
   defer { database.close() }
-  try database.update { update in
+  try database.update(.published) { update in
     func refuses(_ what: String, _ body: () throws -> Void) {
       checks.refuses("\(what) inside an update", body) { $0 as? DatabaseError == .inUse(path: path) }
     }
-    refuses("an update") { try database.update { _ in } }
+    refuses("an update") { try database.update(.published) { _ in } }
     try database.sync()
     refuses("shrink") { _ = try database.shrink() }
     refuses("a check") { _ = try database.check() }

@@ -8,7 +8,7 @@ func readingBesideAnUpdate(_ folder: String, _ checks: Checks) throws {
   defer { database.close() }
   try database.set("a")
   var reader = try database.reader()
-  try database.update { update in
+  try database.update(.published) { update in
     let tree = try update.tree("t")
     try update.put(bytes("b").span.bytes, bytes("v").span.bytes, in: tree)
     _ = try update.tree("new")

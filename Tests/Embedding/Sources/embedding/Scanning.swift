@@ -5,14 +5,14 @@ import NeedletailBackend
 func scanningInAnUpdate(_ folder: String, _ checks: Checks) throws {
   let database = try Database.open(folder + "/db")
   defer { database.close() }
-  try database.update { update in
+  try database.update(.published) { update in
     let tree = try update.tree("t")
     for i in 1000..<3000 { try update.put(bytes("\(i)").span.bytes, bytes("\(i % 3)").span.bytes, in: tree) }
   }
   var reader = try database.reader()
   for (forward, remainder, left) in [(true, "0", 1334), (false, "1", 667)] as [(Bool, String, UInt64)] {
     let before = try reader.count()
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       var cursor = try update.cursor(in: tree)
       var met: UInt64 = 0
@@ -29,7 +29,7 @@ func scanningInAnUpdate(_ folder: String, _ checks: Checks) throws {
     }
     checks.equal(try reader.count(), left, "entries left, forward \(forward)")
   }
-  try database.update { update in
+  try database.update(.published) { update in
     var keys = KeyList()
     for key in ["1000", "1001", "1002"] { keys.append(bytes(key).span.bytes) }
     let found = try update.get(keys, in: update.tree("t")).map { $0.map(text) }

@@ -5,7 +5,7 @@ import NeedletailBackend
 func makingAndDroppingTrees(_ folder: String, _ checks: Checks) throws {
   let database = try Database.open(folder + "/db")
   for i in 0..<300 { try database.set("key", "\(i)", in: "tree \(i)") }
-  try database.update { update in
+  try database.update(.published) { update in
     for i in 0..<300 where i % 3 == 0 { checks.equal(try update.dropTree("tree \(i)"), true, "tree \(i) was there") }
     checks.equal(try update.dropTree("tree 0"), false, "it is gone")
   }
@@ -39,7 +39,7 @@ func longKeysAndValues(_ folder: String, _ checks: Checks) throws {
     defer { database.close() }
     let front = [UInt8](repeating: 7, count: 32 << 10)
     let value = [UInt8](repeating: 1, count: 3 << 20)
-    try database.update { update in
+    try database.update(.published) { update in
       let tree = try update.tree("t")
       for last: UInt8 in [3, 1, 2] { try update.put((front + [last]).span.bytes, value.span.bytes, in: tree) }
       try update.put(front.span.bytes, bytes("").span.bytes, in: tree)
@@ -79,7 +79,7 @@ func treesOfFailedUpdates(_ folder: String, _ checks: Checks) throws {
   struct GivenUp: Error {}
   var found: TreeName?
   checks.refuses("an update that throws") {
-    try database.update { update in
+    try database.update(.published) { update in
       found = try update.tree("never")
       throw GivenUp()
     }
@@ -89,7 +89,7 @@ func treesOfFailedUpdates(_ folder: String, _ checks: Checks) throws {
   try database.set("k", in: "later")
   guard let found else { return checks.fail("no tree") }
   checks.refuses("a put into a tree that never was") {
-    try database.update { try $0.put(bytes("k").span.bytes, bytes("v").span.bytes, in: found) }
+    try database.update(.published) { try $0.put(bytes("k").span.bytes, bytes("v").span.bytes, in: found) }
   } with: {
     $0 as? DatabaseError == .noSuchTree("never")
   }
@@ -100,7 +100,7 @@ func longestKeys(_ folder: String, _ checks: Checks) throws {
   let database = try Database.open(folder + "/db")
   defer { database.close() }
   let longest = [UInt8](repeating: 7, count: 16 << 20)
-  try database.update { update in
+  try database.update(.published) { update in
     for i in 0..<49 { _ = try update.tree("\(i)") }
     for name in ["0", "48"] {
       let tree = try update.tree(name)

@@ -16,7 +16,7 @@ struct Scenarios {
     key = "user/" + String(repeating: "a", count: keyLength - 5)
     try put("first")
     // A longer key, so that a later scan outgrows a long key's buffer.
-    try database.update { try $0.put("zone/" + key + key, "other", in: table) }
+    try database.update(.published) { try $0.put("zone/" + key + key, "other", in: table) }
   }
 
   func put(_ value: String) throws { try database.update(.durable) { try $0.put(key, value, in: table) } }
@@ -81,7 +81,6 @@ struct Scenarios {
     exit(0)
   }
 
-  /// The manual promises the key until four other scans have ended.
   func keyAfterOtherScans() throws {
     try database.read { snapshot in
       let tree = try snapshot.tree("users")
@@ -89,7 +88,7 @@ struct Scenarios {
       var entries = try tree.entries(withPrefix: "user/")
       while let entry = try entries.next() {
         guard entry.value.byteCount == 8 else {
-          try scanOtherKeys(tree, times: 4)
+          try scanOtherKeys(tree, times: 40)
           for _ in 0..<20 { _ = try snapshot.rows(in: table) }
           end(entry)
         }
@@ -97,16 +96,16 @@ struct Scenarios {
     }
   }
 
-  /// The key may have changed, but its memory is not freed.
+  /// Fails if the scan is destroyed early. See `ViewCall`.
   func keyAfterManyScans() throws {
     var reader = try database.reader()
     let snapshot = reader.begin()
     let tree = try snapshot.tree("users")
     var entries = try tree.entries(withPrefix: "user/")
     if let entry = try entries.next() {
-      try scanOtherKeys(tree, times: 100)
-      let start = entry.key.withUnsafeBytes { String(decoding: $0, as: UTF8.self) }.prefix(5)
-      precondition(start == "user/" || start == "zone/")
+      // A path that throws would keep the variable alive, and so hide the fault.
+      try? scanOtherKeys(tree, times: 100)
+      check(entry.key, is: key)
       check(entry.value, is: "first")
     }
     exit(0)
@@ -129,15 +128,14 @@ struct Scenarios {
   }
 
   func updateCursorBeforeExit() throws {
-    try database.update { update in
+    try database.update(.published) { update in
       var cursor = try update.cursor(in: update.tree("users"))
-      while try cursor.first(), let found = try cursor.key() {
-        guard found.byteCount == 1 else {
-          try update.put("later", "value", in: table)
-          check(found, is: key)
-          _exit(0)
-        }
+      _ = try cursor.first()
+      if let found = try cursor.key() {
+        try? update.put("later", "value", in: table)
+        check(found, is: key)
       }
+      _exit(0)
     }
   }
 

@@ -59,7 +59,7 @@ var wrong: [String] = []
 /// `stored` is the key as 0.6.0 has written it.
 @MainActor func check<Key: TableKey & Equatable>(_ key: Key, _ stored: [UInt8]) throws {
   let table = Table<Key, Data>("\(Key.self)", values: .data)
-  try database.update { try $0.put(stored, [1, 2], in: $0.tree(table.name)) }
+  try database.update(.published) { try $0.put(stored, [1, 2], in: $0.tree(table.name)) }
   let (value, rows) = try database.read { (try $0.get(key, in: table), try $0.rows(in: table)) }
   if value != Data([2, 1]) || rows.map(\.key) != [key] { wrong.append(table.name) }
 }

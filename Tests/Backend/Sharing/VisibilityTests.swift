@@ -1,11 +1,11 @@
-// When writers take turns, readers see a durable update only after its sync.
+// Readers see a durable update, and those that follow it, only after its sync.
 
 import NeedletailThreads
 import Testing
 
 @testable import NeedletailBackend
 
-struct DeferredExportTests {
+struct VisibilityTests {
   private let fixture: SharedFixture
   private let writer: Database
   private let reader: Database
@@ -51,7 +51,7 @@ struct DeferredExportTests {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...4, syncs: true)
-    try writer.write(syncs: true) { try $0.put(try $0.openTree("long"), [1], [UInt8](repeating: 1, count: 2_100_000)) }
+    try writer.write(.durable) { try $0.put(try $0.openTree("long"), [1], [UInt8](repeating: 1, count: 2_100_000)) }
     try writer.finish(work)
     let memory = try #require(reader.readers.participant).memory
     #expect(try reader.generation == 2 && reader.tree(named: "long") == nil && memory.exported.firstWide == nil)
@@ -59,12 +59,42 @@ struct DeferredExportTests {
     #expect(try reader.generation == 4 && reader.tree(named: "long") != nil && memory.exported.firstWide != nil)
   }
 
-  @Test func aFinishingCheckpointDoesNotHideANewerCommitFromReaders() throws {
+  @Test func aPublishedUpdateStaysHiddenUntilTheDurableOneBeforeItHasBeenSynced() throws {
     try writer.write(generations: 2...2, syncs: true)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...3)
+    #expect(try reader.generation == 1)
     try writer.finish(work)
-    #expect(try reader.generation == 3)
+    #expect(try reader.generation == 3 && fixture.generationAfterKill == 2)
+  }
+
+  @Test(arguments: [false, true]) func aSoleWriterHidesADurableUpdateFromAllReaders(isShared: Bool) throws {
+    let fixture = try SharedFixture()
+    let writer = try fixture.open { $0.shared = isShared }
+    try writer.write(generations: 1...1)
+    let readers = [writer] + (isShared ? [try fixture.reader()] : [])
+    // These would reuse the pages of the first generation, which no checkpoint holds.
+    try writer.write(generations: 2...9, syncs: true)
+    #expect(try readers.allSatisfy { try $0.generation == 1 } && writer.check().problems.isEmpty)
+    try writer.sync()
+    #expect(try readers.allSatisfy { try $0.generation == 9 })
+  }
+
+  @Test func aPublishedUpdateBetweenTwoDurableOnesIsVisibleWhenItReturns() throws {
+    try writer.write(generations: 2...2, syncs: true)
+    let work = try #require(try writer.begin())
+    let commit = try writer.write(.published) { _ = try $0.openTree("new") }
+    try writer.write(generations: 3...3, syncs: true)
+    try writer.finish(work)
+    #expect(reader.tree(named: "new") == nil)
+    try writer.complete(commit)
+    #expect(reader.tree(named: "new") != nil)
+  }
+
+  @Test func aPublishedUpdateWaitsForNoOtherSync() throws {
+    let before = writer.statistics.checkpoints
+    try writer.update(.published) { _ = try $0.tree("new") }
+    #expect(reader.tree(named: "new") != nil && writer.statistics.checkpoints == before)
   }
 
   @Test func anUpdateWhoseSyncHitAFullDiskIsVisibleToReadersOnlyAfterASuccessfulRetry() throws {
