@@ -6,6 +6,7 @@
 //
 // A writer must not acknowledge a commit that no later open will find, whether or not the other file opens.
 
+import CNeedletail
 import Glibc
 import NeedletailThreads
 import Synchronization
@@ -85,8 +86,8 @@ final class PathWatch: @unchecked Sendable {
   // MARK: Readers
 
   /// Whether a read transaction must call `isReplaced`. That is also so after the clock has been set back.
-  @inline(__always) var isDue: Bool {
-    UInt(bitPattern: readersSecond.load(ordering: .relaxed) &- time(nil)) > 1
+  @inline(__always) func isDue(at second: Int) -> Bool {
+    UInt(bitPattern: readersSecond.load(ordering: .relaxed) &- second) > 1
       || notice.relaxed != seenNotice.load(ordering: .relaxed)
   }
 
@@ -95,8 +96,8 @@ final class PathWatch: @unchecked Sendable {
     // A waiting `fork` would block the trial's open, and with it all threads that wait for this lock.
     Forks.delay()
     let (isReplaced, warning) = other.withLock { other -> (Bool, String?) in
-      guard isDue else { return (false, nil) }
       let (second, notice) = (time(nil), notice.relaxed)
+      guard isDue(at: second) else { return (false, nil) }
       func postpone() {
         readersSecond.store(second, ordering: .relaxed)
         seenNotice.store(notice, ordering: .relaxed)
@@ -187,6 +188,7 @@ final class PathWatch: @unchecked Sendable {
   }
 
   private func look() -> Finding {
+    if nt_names_file(path.systemBytes, own.device, own.inode) { return .unchanged }
     var status = stat()
     guard stat(path, &status) == 0 else { return errno == ENOENT || errno == ENOTDIR ? .other(nil) : .unchanged }
     // A copy-up on overlayfs can change the numbers of the open file too.

@@ -23,6 +23,7 @@
 // Readers in another process have their slots in shared memory, and pin through `SharedPin`.
 
 import CNeedletail
+import Glibc
 import NeedletailThreads
 import Synchronization
 
@@ -216,23 +217,20 @@ package struct ReaderHandle {
   }
 
   /// Pins the published snapshot. Not nested: one pin at a time per handle.
-  package func pin() -> SnapshotView { _fastPath(shared == nil) ? pinPublished() : pinShared() }
+  @inline(__always) package func pin() -> SnapshotView { _fastPath(shared == nil) ? pinPublished() : pinShared() }
 
   /// As `pin`, for an embedding program: the snapshot carries `replaced` if the path now names another file that opens.
-  @inline(__always) package func pinAtPath() -> SnapshotView {
-    if let pathWatch, _slowPath(pathWatch._withUnsafeGuaranteedRef { $0.isDue }),
-      let failure = Self.look(pathWatch, table)
-    {
-      return view(of: failure)
-    }
-    return pin()
+  /// The caller reads the clock, so that this saves no registers for that call.
+  @inline(__always) package func pinAtPath(second: Int = time(nil)) -> SnapshotView {
+    _slowPath(pathWatch?._withUnsafeGuaranteedRef { $0.isDue(at: second) } == true) ? lookAndPin() : pin()
   }
 
-  @inline(never) private static func look(_ watch: Unmanaged<PathWatch>, _ table: Unmanaged<ReaderTable>)
-    -> SnapshotPointer?
-  {
-    let (watch, table) = (watch.takeUnretainedValue(), table.takeUnretainedValue())
-    return !table.isClosing && table.database?.home.isHere == true && watch.isReplaced() ? watch.failure : nil
+  @inline(never) private func lookAndPin() -> SnapshotView {
+    let table = table.takeUnretainedValue()
+    guard !table.isClosing, table.database?.home.isHere == true, let watch = pathWatch?.takeUnretainedValue(),
+      watch.isReplaced()
+    else { return pin() }
+    return view(of: watch.failure)
   }
 
   /// Out of line, so that an unshared pin saves no registers for a call.

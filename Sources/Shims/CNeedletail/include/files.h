@@ -2,6 +2,8 @@
 #pragma once
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/stat.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -10,6 +12,7 @@
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/types.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
@@ -89,6 +92,14 @@ static inline int nt_reserve(int fd, int64_t size) {
 static inline int64_t nt_file_size(int fd) {
   struct stat status;
   return fstat(fd, &status) == 0 ? (int64_t)status.st_size : -(int64_t)errno;
+}
+
+/// Whether `path` names that file. False after an error. Unlike `stat`, this does not ask for the file's times, which would
+/// make the next write update the inode, and would flush the file on NFS.
+static inline bool nt_names_file(const char *_Nonnull path, dev_t device, ino_t inode) {
+  struct statx status;
+  return syscall(SYS_statx, AT_FDCWD, path, 0, STATX_INO, &status) == 0 && status.stx_ino == inode &&
+         makedev(status.stx_dev_major, status.stx_dev_minor) == device;
 }
 
 /// The offset of the first data at or after `offset`, or INT64_MAX if there is none. Bytes before it read as zeros.
