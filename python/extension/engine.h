@@ -102,6 +102,7 @@ typedef struct {
   sem_t write_lock;
   unsigned long writer_thread; /* 0 without a write transaction */
   Attachment *writer_attachment;
+  unsigned long unsynced_id; /* the attachment of the first commit that sync() has yet to answer for, or 0 */
   /* For shutdown.c, which runs without the GIL. */
   nt_txn *writer;              /* the write transaction, until its commit or abort starts */
   pthread_mutex_t writer_call; /* held while the write transaction is in the library without the GIL */

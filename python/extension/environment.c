@@ -84,11 +84,16 @@ static PyObject *environment_close(Environment *env, NO_PARAMETERS) {
 /* Returns the library's code, or WAIT_PENDING. */
 static int sync_step(Environment *env, uint64_t *goal) {
   Attachment *attachment = attachment_retain(env->process.attachment);
+  unsigned long unsynced_id = env->process.unsynced_id;
+  env->process.unsynced_id = 0;
   PyThreadState *thread = suspend(env);
   int code = nt_sync_timed(attachment->handle, goal);
   /* A network file system, which is never shared, has timeouts of its own. */
   if (code == NT_IO && errno == ETIMEDOUT && attachment->shared) code = WAIT_PENDING;
   resume(env, thread);
+  /* The library does not know of the commits to a file that the environment has left. */
+  if (code == NT_OK && unsynced_id && unsynced_id != attachment->id) code = NT_REPLACED;
+  if (code != NT_OK && code != NT_REPLACED && unsynced_id) env->process.unsynced_id = unsynced_id;
   attachment_release(attachment);
   return code;
 }

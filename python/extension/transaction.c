@@ -237,6 +237,7 @@ static PyObject *commit_method(Transaction *txn, NO_PARAMETERS) {
   process->busy--;
   /* Closing a replaced file may change the library's last error. */
   bool is_done = succeeded(code);
+  if (is_done && !txn->env->durable && !process->unsynced_id) process->unsynced_id = attachment->id;
   attachment_release(attachment);
   if (!is_done) return NULL;
   environment_measure(txn->env);

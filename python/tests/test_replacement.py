@@ -211,6 +211,18 @@ def a_sync_of_the_old_file_raises():
         env.sync()
 
 
+@scenario()
+def a_sync_raises_once_for_commits_to_a_file_that_the_environment_has_left():
+    env = needletail.open("live", sync=False)
+    put(env, b"lost", b"")
+    as_job(rename)
+    eventually(lambda: edition(env) == b"new")
+    put(env, b"kept", b"")
+    with pytest.raises(needletail.Error, match="replaced or deleted"):
+        env.sync()
+    env.sync()
+
+
 def empty():
     os.truncate(NEW, 0)
 

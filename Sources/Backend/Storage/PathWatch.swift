@@ -27,8 +27,9 @@ final class PathWatch: @unchecked Sendable {
   /// The second of the readers' last look, and that of the writer's. `time` is the cheapest clock.
   private let readersSecond: Atomic<Int>
   private let writersSecond = Atomic(0)
-  /// Whether a commit has returned without a look at the path.
-  private let hasUncheckedCommit = Atomic(false)
+  /// The commits that have returned without a look at the path, and how many of them a later look has covered.
+  private let unsyncedCommits = Atomic(0)
+  private let checkedCommits = Atomic(0)
   private let other = Guarded<OtherFile?>(nil)
 
   private struct FileID: Equatable {
@@ -93,26 +94,31 @@ final class PathWatch: @unchecked Sendable {
 
   /// Whether the path names another file that opens. While it does, the check stays due.
   func isReplaced() -> Bool {
+    let isUnchanged = other.withLock { other in
+      let notice = notice.relaxed
+      guard isDue(at: time(nil)) else { return true }
+      guard case .unchanged = look() else { return false }
+      other = nil
+      postpone(notice)
+      return true
+    }
+    if isUnchanged { return false }
     // A waiting `fork` would block the trial's open, and with it all threads that wait for this lock.
     Forks.delay()
     let (isReplaced, warning) = other.withLock { other -> (Bool, String?) in
-      let (second, notice) = (time(nil), notice.relaxed)
-      guard isDue(at: second) else { return (false, nil) }
-      func postpone() {
-        readersSecond.store(second, ordering: .relaxed)
-        seenNotice.store(notice, ordering: .relaxed)
-      }
+      let notice = notice.relaxed
+      guard isDue(at: time(nil)) else { return (false, nil) }
       // Other threads wait for the first trial of a file, but not for the repeated ones of a file that has failed.
-      if other?.hasWarned == true { postpone() }
+      if other?.hasWarned == true { postpone(notice) }
       do throws(DatabaseError) {
         guard try opensOtherFile(&other, isAnnounced: notice != 0) else {
-          postpone()
+          postpone(notice)
           return (false, nil)
         }
         readersSecond.store(0, ordering: .relaxed)
         return (true, nil)
       } catch {
-        postpone()
+        postpone(notice)
         defer { other?.hasWarned = true }
         let warning = "\(path) no longer names the open database, so reads keep using the old file: \(error)"
         return (false, other?.hasWarned == true ? nil : warning)
@@ -121,6 +127,12 @@ final class PathWatch: @unchecked Sendable {
     Forks.allow()
     if let warning { options.warn(warning) }
     return isReplaced
+  }
+
+  /// Counts from now, so that a slow trial is not followed by the next one at once.
+  private func postpone(_ notice: UInt64) {
+    readersSecond.store(time(nil), ordering: .relaxed)
+    seenNotice.store(notice, ordering: .relaxed)
   }
 
   /// Throws if the path has lost the database, and names nothing that opens.
@@ -158,22 +170,19 @@ final class PathWatch: @unchecked Sendable {
     writersSecond.store(second, ordering: .relaxed)
   }
 
-  func noteUnsyncedCommit() { hasUncheckedCommit.store(true, ordering: .relaxed) }
+  func noteUnsyncedCommit() { unsyncedCommits.wrappingAdd(1, ordering: .relaxed) }
 
   /// Called after a `sync`, which acknowledges the commits that were not durable.
   func checkNameAfterSync() throws(DatabaseError) {
-    guard hasUncheckedCommit.exchange(false, ordering: .relaxed) else { return }
-    do { try checkName() } catch {
-      noteUnsyncedCommit()
-      throw error
-    }
+    let commits = unsyncedCommits.load(ordering: .relaxed)
+    guard commits > checkedCommits.load(ordering: .relaxed) else { return }
+    try checkName()
+    checkedCommits.max(commits, ordering: .relaxed)
   }
 
   /// Throws if another file has the path, or if the file was deleted. A file that has only been moved keeps its commits.
   func checkName() throws(DatabaseError) {
-    guard case .other(let status) = look() else { return }
-    var file = stat()
-    guard status != nil || (fstat(lock.borrowedDescriptor, &file) == 0 && file.st_nlink == 0) else { return }
+    guard case .other(let status) = look(), status != nil || isAbandoned else { return }
     writersSecond.store(0, ordering: .relaxed)
     throw .replaced
   }
@@ -181,16 +190,24 @@ final class PathWatch: @unchecked Sendable {
   // MARK: The path
 
   private enum Finding {
-    /// Also if the process may not look, as after it has changed its user.
     case unchanged
-    /// Nil if the path names nothing.
+    /// Nil if the path names nothing that this process can see.
     case other(stat?)
+  }
+
+  /// The signs that need no path: another file has taken the -shm file's name, or this one has been deleted.
+  private var isAbandoned: Bool {
+    var file = stat()
+    return notice.relaxed != 0 || (fstat(lock.borrowedDescriptor, &file) == 0 && file.st_nlink == 0)
   }
 
   private func look() -> Finding {
     if nt_names_file(path.systemBytes, own.device, own.inode) { return .unchanged }
     var status = stat()
-    guard stat(path, &status) == 0 else { return errno == ENOENT || errno == ENOTDIR ? .other(nil) : .unchanged }
+    guard stat(path, &status) == 0 else {
+      // Other errors mean that the process may not look, as after it has changed its user.
+      return errno == ENOENT || errno == ENOTDIR || isAbandoned ? .other(nil) : .unchanged
+    }
     // A copy-up on overlayfs can change the numbers of the open file too.
     return FileID(status) == own || lock.covers(path: path) ? .unchanged : .other(status)
   }

@@ -128,6 +128,20 @@ struct ReplacementTests {
     }
   }
 
+  /// A link to itself makes `stat` fail as a lack of permission does, and also for root.
+  @Test(arguments: [true, false]) func aWriterThatCannotLookAtItsPathStillNoticesALoss(isDeleted: Bool) throws {
+    let writer = try open(.sharedWriter)
+    try #require(symlink("current", directory.file("loop")) == 0)
+    try move("loop", "current")
+    try writer.update { _ = try $0.tree("kept") }
+    if !isDeleted { try move("live/db", "old") }
+    try publish("rename")
+    if !isDeleted { try Database.open(directory.file("live/db")).close() }
+    #expect(throws: DatabaseError.replaced) { try writer.update { _ = try $0.tree("lost") } }
+    try wait { try edition(writer) == nil || warnings.withLock { !$0.isEmpty } }
+    #expect(try edition(writer) == "live")
+  }
+
   @Test func aFileThatHasOnlyMovedKeepsTakingCommits() throws {
     let writer = try open(.writer)
     try move("live", "moved")
