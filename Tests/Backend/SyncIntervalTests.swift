@@ -104,6 +104,17 @@ struct SyncIntervalTests {
     #expect(try survivors(store) == 1)
   }
 
+  @Test func onlyAnUpdateThatIsRolledBackThrowsNoSpace() throws {
+    let store = SharedStore()
+    let database = try Database(store: store, path: "interval", options: hourly(nil))
+    let (_, commit) = try database.publishUpdate(.durable) { try $0.put("first", "value", in: $0.tree("t")) }
+    store.withDisk { $0.isFull = true }
+    #expect(throws: DatabaseError.io(operation: "sync", errno: ENOSPC, offset: 0)) { try database.complete(commit) }
+    store.withDisk { $0.isFull = false }
+    try database.sync()
+    #expect(try survivors(store) == 1)
+  }
+
   @Test func onlyUpdatesThatAreNotDurableStartAThread() throws {
     let database = try Database(store: SharedStore(), path: "interval", options: hourly())
     try put("durable", database, .durable)

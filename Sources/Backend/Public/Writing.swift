@@ -233,8 +233,8 @@ extension Database {
   /// By default the call returns when the edits are on disk. Updates run one at a time, but concurrent ones share their
   /// syncs, so `body` may see an update that is still waiting for its own.
   ///
-  /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (later writes then throw
-  /// `latched`), `closed`, and `inUse` inside another update on the same thread or in a forked child. Throws `io` with
+  /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (it may or may not be saved),
+  /// `latched`, `closed`, and `inUse` inside another update on the same thread or in a forked child. Throws `io` with
   /// `ESTALE` if the file has been replaced or deleted.
   public func update<R>(_ durability: Durability = .durable, _ body: (borrowing Update) throws -> R) throws -> R {
     let (result, commit) = try publishUpdate(durability, body)

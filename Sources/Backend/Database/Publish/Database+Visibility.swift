@@ -3,6 +3,7 @@
 //
 // The visible snapshot therefore advances at a commit, unless a durable one is pending, and at the end of a checkpoint.
 
+import Glibc
 import Synchronization
 
 /// The newest snapshot, while readers must not see it.
@@ -61,15 +62,20 @@ extension Database {
     exporter.export(export)
   }
 
-  /// Returns when the commit is visible, and synced if it is to be durable. Throws the errors of `sync`.
+  /// Returns when the commit is visible, and synced if it is to be durable. Throws the errors of `sync`, except `noSpace`.
   package func complete(_ commit: PendingCommit) throws(DatabaseError) {
-    if commit.durability == .durable {
-      try makeDurable(commit.transaction)
-      try pathWatch?.checkName()
-    } else if let awaited = commit.awaited {
-      try makeDurable(awaited)
-      // A later durable commit keeps this one hidden if that checkpoint has contained neither.
-      if withWriter({ _ in visibleTransaction < commit.transaction }) { try makeDurable(commit.transaction) }
+    do throws(DatabaseError) {
+      if commit.durability == .durable {
+        try makeDurable(commit.transaction)
+        try pathWatch?.checkName()
+      } else if let awaited = commit.awaited {
+        try makeDurable(awaited)
+        // A later durable commit keeps this one hidden if that checkpoint has contained neither.
+        if withWriter({ _ in visibleTransaction < commit.transaction }) { try makeDurable(commit.transaction) }
+      }
+    } catch .noSpace {
+      // `noSpace` promises a rollback, but a later checkpoint will save this commit. A caller must not repeat it.
+      throw .io(operation: "sync", errno: ENOSPC, offset: 0)
     }
   }
 }
