@@ -100,7 +100,7 @@ let package = Package(
     module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
 
     // Typed tables. The module is separate so that the engine needs no Foundation.
-    module("NeedletailTables", dependencies: ["NeedletailBackend"]),
+    module("NeedletailTables", dependencies: ["CNeedletail", "NeedletailBackend"]),
 
     // Local reads: other processes read a replica's store.
     module("NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"]),

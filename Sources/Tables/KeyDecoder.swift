@@ -86,26 +86,6 @@ public struct KeyDecoder: ~Copyable {
     return try isEscaped ? Self.unescaped(part).withUnsafeBytes(body) : body(part)
   }
 
-  /// Whether `key` can be divided into these parts.
-  static func key(_ key: UnsafeRawBufferPointer, has parts: [KeyLayout.Part]) -> Bool {
-    var decoder = KeyDecoder(key, trace: nil)
-    do {
-      for (i, part) in parts.enumerated() {
-        if part.kind != .bytes {
-          _ = try decoder.take(part.size)
-        } else if i == parts.count - 1 {
-          return !decoder.isClosed
-        } else {
-          try decoder.takeVariable { _ in }
-        }
-      }
-      try decoder.checkEnd()
-    } catch {
-      return false
-    }
-    return true
-  }
-
   private mutating func beginPart() throws(WrongParts) {
     terminatedPart = nil
     if isClosed { throw WrongParts("a part of the key has no terminator") }

@@ -3,8 +3,10 @@
 // A type does not declare its parts, and they can differ between its values, as those of `OptionalKey` do. So the record has
 // the parts that the writer's type finds in the table's first and last key, and another type must find the same ones.
 //
-// The engine's own calls and earlier releases do not keep the record current. It counts only for a key that it still fits.
+// The engine's own calls and earlier releases do not keep the record current. So it also has a checksum of each of those
+// keys, and counts only while that key is at an end.
 
+import CNeedletail
 import NeedletailBackend
 
 /// The flattened parts of one key.
@@ -12,8 +14,6 @@ import NeedletailBackend
   @usableFromInline enum Kind: UInt8 {
     case bytes = 0x73, signed = 0x69, unsigned = 0x75, float = 0x66, uuid = 0x78
   }
-
-  typealias Part = (kind: Kind, size: Int)
 
   /// For each part a letter, and its size in two digits. Up to five parts need no allocation.
   private var text = ""
@@ -27,28 +27,44 @@ import NeedletailBackend
     }
   }
 
-  /// Nil if the text is not a layout.
-  private var parts: [Part]? {
-    let bytes = Array(text.utf8)
-    let parts = stride(from: 0, to: bytes.count - 2, by: 3).compactMap { i -> Part? in
-      guard let kind = Kind(rawValue: bytes[i]), let size = UInt8(String(decoding: bytes[i + 1...i + 2], as: UTF8.self))
-      else { return nil }
-      return (kind, Int(size))
-    }
-    return 3 * parts.count == bytes.count ? parts : nil
-  }
-
   private var description: String {
-    let names = (parts ?? []).map { kind, size in
-      switch kind {
+    let bytes = Array(text.utf8)
+    let names = stride(from: 0, to: bytes.count - 2, by: 3).map { i in
+      let size = Int(String(decoding: bytes[i + 1...i + 2], as: UTF8.self)) ?? 0
+      return switch Kind(rawValue: bytes[i]) {
       case .bytes: "String or [UInt8]"
       case .signed: "Int\(8 * size)"
       case .unsigned: "UInt\(8 * size)"
       case .float: size == 4 ? "FloatKey" : "DoubleKey or DateKey"
       case .uuid: "UUID"
+      case nil: "?"
       }
     }
     return "(\(names.joined(separator: ", ")))"
+  }
+
+  /// What the record states about one end of the table.
+  private struct End: Equatable {
+    let checksum: UInt32
+    let layout: KeyLayout
+
+    var text: String { String(checksum, radix: 16) + ":" + layout.text }
+
+    static func checksum(of key: UnsafeRawBufferPointer) -> UInt32 {
+      key.baseAddress.map { nt_crc32c(0, $0, key.count) } ?? 0
+    }
+
+    static func parse(_ record: String?) -> [End] {
+      var record = record ?? ""
+      return record.withUTF8 { bytes in
+        bytes.split(separator: UInt8(ascii: ",")).compactMap { end in
+          guard let colon = end.firstIndex(of: UInt8(ascii: ":")),
+            let checksum = UInt32(String(decoding: end[..<colon], as: UTF8.self), radix: 16)
+          else { return nil }
+          return End(checksum: checksum, layout: KeyLayout(text: String(decoding: end[(colon + 1)...], as: UTF8.self)))
+        }
+      }
+    }
   }
 
   /// The parts that `type` asks for in `key`, up to an error.
@@ -61,54 +77,52 @@ import NeedletailBackend
     return (layout, nil)
   }
 
-  /// Calls `body` with the first and the last key. Damage there does not concern a call for another row.
-  private static func forEachEnd(of tree: TreeSlice, _ body: (Int, UnsafeRawBufferPointer) throws -> Void) rethrows {
+  /// Calls `body` with the first and the last key, while it returns true. Damage there does not concern a call for
+  /// another row.
+  private static func forEachEnd(of tree: TreeSlice, _ body: (UnsafeRawBufferPointer) throws -> Bool) rethrows {
     var cursor = tree.cursor()
     for end in 0...1 {
       guard (try? end == 0 ? cursor.first() : cursor.last()) == true, let key = try? cursor.key else { continue }
-      try body(end, key)
+      guard try body(key) else { break }
     }
     withExtendedLifetime(cursor) {}
   }
 
   /// The record for a table that `type` has written. Nil if it is empty, or has keys of another type.
-  static func record(_ type: any TableKey.Type, _ tree: TreeSlice) -> String? {
-    var (first, last, isMixed) = ("", "", false)
-    forEachEnd(of: tree) { end, key in
+  static func record(_ type: any TableKey.Type, _ tree: TreeSlice, old: String?) -> String? {
+    var (ends, isMixed) = ([End](), false)
+    ends.reserveCapacity(2)
+    forEachEnd(of: tree) { key in
       let (layout, error) = trace(type, key)
-      if let error { return isMixed = isMixed || error is WrongParts }
-      if end == 0 { first = layout.text } else { last = layout.text }
+      if let error {
+        isMixed = error is WrongParts
+      } else {
+        ends.append(End(checksum: End.checksum(of: key), layout: layout))
+      }
+      return !isMixed
     }
-    return isMixed || (first.isEmpty && last.isEmpty) ? nil : first == last ? first : first + "," + last
+    if isMixed || ends.isEmpty { return nil }
+    // One unchanged end is enough for each layout, so appending to a table does not rewrite its record.
+    let recorded = End.parse(old)
+    let isCurrent = ends.allSatisfy { end in ends.contains { $0.layout == end.layout && recorded.contains($0) } }
+    return isCurrent ? old : ends.map(\.text).joined(separator: ",")
   }
 
-  /// Throws if `type` finds other parts than the record has. Without a record, it throws if neither end has its parts.
+  /// Throws if `type` finds other parts in a key than the record has, or if neither end has its parts.
   static func check(_ type: any TableKey.Type, _ table: String, _ tree: TreeSlice, _ record: String?) throws {
+    let recorded = End.parse(record)
     var (rejection, fitsAnEnd) = (TableError?.none, false)
-    var isSettled = false
-    try forEachEnd(of: tree) { end, key in
-      guard !isSettled else { return }
-      let (layout, error) = trace(type, key)
-      if let error, error is WrongParts {
-        rejection = TableError(rejecting: type, table, [UInt8](key), error)
-      } else {
-        fitsAnEnd = true
-        // The usual case: both ends were recorded with these parts.
-        isSettled = layout.text == record
-        if isSettled { return }
-      }
-      let recorded =
-        record?.split(separator: ",", omittingEmptySubsequences: false).map { KeyLayout(text: String($0)) } ?? []
-      guard let written = end == 0 ? recorded.first : recorded.last, let parts = written.parts,
-        KeyDecoder.key(key, has: parts)
-      else { return }
+    try forEachEnd(of: tree) { key in
+      let ((layout, error), checksum) = (trace(type, key), End.checksum(of: key))
+      let fits = error.map { !($0 is WrongParts) } ?? true
+      fitsAnEnd = fitsAnEnd || fits
+      if let error, !fits { rejection = TableError(rejecting: type, table, [UInt8](key), error) }
+      guard let written = recorded.first(where: { $0.checksum == checksum })?.layout else { return true }
       // Another error, such as that for a retired case of an enumeration, says nothing about the parts that follow.
-      if !(error is WrongParts),
-        recorded.contains(where: { error == nil ? $0 == layout : $0.text.hasPrefix(layout.text) })
-      {
-        return
+      guard fits, error == nil ? written == layout : written.text.hasPrefix(layout.text) else {
+        throw TableError(rejecting: type, table, [UInt8](key), WrongParts("it was written as \(written.description)"))
       }
-      throw TableError(rejecting: type, table, [UInt8](key), WrongParts("it was written as \(written.description)"))
+      return !recorded.allSatisfy { $0.layout == layout }
     }
     if let rejection, !fitsAnEnd { throw rejection }
   }

@@ -37,7 +37,7 @@ extension Update {
     try checkKeyType(ObjectIdentifier(type), for: use, in: tree) {
       try KeyLayout.check(type, table, $0, $1)
     } describe: {
-      KeyLayout.record(type, $0)
+      KeyLayout.record(type, $0, old: $1)
     }
   }
 

@@ -112,6 +112,28 @@ struct KeyTypeTests {
     #expect(try accepts(OptionalKey<UInt32>(nil), in: "optional") == false)
   }
 
+  @Test func theEnginesOwnEditsNeverLockOutAKeyTypeWhosePartsVary() throws {
+    typealias Key = Pair<OptionalKey<Int64>, String>
+    let (short, long) = (Key(OptionalKey(nil), "a name of many bytes"), Key(OptionalKey(5), "y"))
+    for (name, typed, raw) in [("a", short, long), ("b", long, short)] {
+      try put(typed, in: name)
+      try putRaw(raw, in: name)
+      #expect(try accepts(typed, in: name) == true && accepts("text", in: name) == false)
+      try database.update(.published) { _ = try $0.delete(KeyEncoder.encode(typed), in: $0.tree(name)) }
+      #expect(try accepts(typed, in: name) == true)
+    }
+  }
+
+  @Test func theRecordFollowsAQueue() throws {
+    let queue = Table<Int64, String>("queue", values: .utf8)
+    try put(Int64(0), Int64(1), in: queue.name)
+    for number in Int64(2)...5 {
+      try put(number, in: queue.name)
+      try database.update(.published) { _ = try $0.delete(number - 2, in: queue) }
+      #expect(try accepts(UInt64(1), in: queue.name) == false)
+    }
+  }
+
   @Test(arguments: names, names) func aRenameMovesTheRecord(name: String, newName: String) throws {
     let newName = newName + "2"
     try database.update(.published) { update in
@@ -149,11 +171,11 @@ struct KeyTypeTests {
     #expect(try accepts(UInt32(1), in: name) == false)
   }
 
-  @Test func aRecordThatFitsNoKeyIsIgnored() throws {
+  @Test func aRecordOfKeysThatAreGoneIsIgnored() throws {
     try put(Int32(1), in: "t")
     try database.update(.published) { _ = try $0.delete(KeyEncoder.encode(Int32(1)), in: $0.tree("t")) }
-    try putRaw(Int64(1), in: "t")
-    #expect(try accepts(Int64(1), in: "t") == true && accepts(Int32(1), in: "t") == false)
+    try putRaw(UInt32(1), in: "t")
+    #expect(try accepts(UInt32(1), in: "t") == true && accepts(Int64(1), in: "t") == false)
   }
 
   @Test(arguments: names) func aReaderNoticesAMigrationInPlace(name: String) throws {

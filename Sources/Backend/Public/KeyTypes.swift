@@ -7,6 +7,9 @@ let keyTypesTree = "needletail.key-types"
 /// Throws if a key type does not fit a table's entries and its record.
 package typealias KeyTypeCheck = (TreeSlice, _ record: String?) throws -> Void
 
+/// Returns the record that replaces a table's `old` one.
+package typealias KeyTypeDescription = (TreeSlice, _ old: String?) -> String?
+
 /// A check for one use covers the lower ones.
 package enum KeyUse: UInt {
   case read = 1, delete, put
@@ -87,7 +90,7 @@ struct KeyTypeUses {
   fileprivate struct Editor {
     let table: String
     let use: KeyUse
-    let describe: (TreeSlice) -> String?
+    let describe: KeyTypeDescription
   }
 
   /// A mark is the address of a type, with a `KeyUse` and this bit in its lowest three bits.
@@ -125,7 +128,7 @@ struct KeyTypeUses {
 extension WriteBatch {
   @inline(never) func checkKeyType(
     _ type: ObjectIdentifier, _ use: KeyUse, _ table: String, _ place: TreePlace, _ check: KeyTypeCheck,
-    describe: ((TreeSlice) -> String?)?
+    describe: KeyTypeDescription?
   ) throws {
     // A migration in place deletes each row before it puts the replacement, so the table has keys of two types meanwhile.
     let mayBeMigrating = keyTypes.hasDeleted(in: place)
@@ -151,7 +154,8 @@ extension WriteBatch {
   /// A deletion adds no record, because it must work on a full disk.
   func recordKeyType(in place: TreePlace) throws(DatabaseError) {
     guard let editor = keyTypes.editors[place] else { return }
-    let (old, new) = (try keyTypeRecord(of: editor.table), editor.describe(try slice(place)))
+    let old = try keyTypeRecord(of: editor.table)
+    let new = editor.describe(try slice(place), old)
     if new != old, old != nil || editor.use == .put { try setKeyTypeRecord(new, of: editor.table) }
   }
 

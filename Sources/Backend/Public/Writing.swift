@@ -198,7 +198,7 @@ extension Update {
   /// Calls `check`, unless the update has deleted from the tree. `describe` makes the tree's record when the update ends.
   package func checkKeyType(
     _ keyType: ObjectIdentifier, for use: KeyUse, in tree: TreeName, _ check: KeyTypeCheck,
-    describe: @escaping (TreeSlice) -> String?
+    describe: @escaping KeyTypeDescription
   ) throws {
     try batch.checkKeyType(keyType, use, tree.name, tree.place, check, describe: describe)
   }
