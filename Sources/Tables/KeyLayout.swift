@@ -77,6 +77,11 @@ import NeedletailBackend
     return (layout, nil)
   }
 
+  /// Unlike a trace, this also checks the text of strings.
+  private static func decodes<Key: TableKey>(_: Key.Type, _ key: UnsafeRawBufferPointer) -> Bool {
+    (try? KeyDecoder.decode(key) as Key) != nil
+  }
+
   /// Calls `body` with the first and the last key, while it returns true. Damage there does not concern a call for
   /// another row.
   private static func forEachEnd(of tree: TreeSlice, _ body: (UnsafeRawBufferPointer) throws -> Bool) rethrows {
@@ -88,22 +93,22 @@ import NeedletailBackend
     withExtendedLifetime(cursor) {}
   }
 
-  /// The record for a table that `type` has written. Nil if it is empty, or has keys of another type.
+  /// The record for a table that `type` has written. Nil if it is empty, or if an end may have another type, because a
+  /// wrong record would reject the right type.
   static func record(_ type: any TableKey.Type, _ tree: TreeSlice, old: String?) -> String? {
+    let recorded = End.parse(old)
     var (ends, isMixed) = ([End](), false)
     ends.reserveCapacity(2)
     forEachEnd(of: tree) { key in
       let (layout, error) = trace(type, key)
-      if let error {
-        isMixed = error is WrongParts
-      } else {
-        ends.append(End(checksum: End.checksum(of: key), layout: layout))
-      }
+      let end = End(checksum: End.checksum(of: key), layout: layout)
+      isMixed =
+        recorded.first { $0.checksum == end.checksum }.map { $0 != end } ?? (error != nil || !decodes(type, key))
+      ends.append(end)
       return !isMixed
     }
     if isMixed || ends.isEmpty { return nil }
     // One unchanged end is enough for each layout, so appending to a table does not rewrite its record.
-    let recorded = End.parse(old)
     let isCurrent = ends.allSatisfy { end in ends.contains { $0.layout == end.layout && recorded.contains($0) } }
     return isCurrent ? old : ends.map(\.text).joined(separator: ",")
   }
@@ -120,7 +125,9 @@ import NeedletailBackend
       guard let written = recorded.first(where: { $0.checksum == checksum })?.layout else { return true }
       // Another error, such as that for a retired case of an enumeration, says nothing about the parts that follow.
       guard fits, error == nil ? written == layout : written.text.hasPrefix(layout.text) else {
-        throw TableError(rejecting: type, table, [UInt8](key), WrongParts("it was written as \(written.description)"))
+        throw TableError(
+          rejecting: type, table, [UInt8](key),
+          WrongParts("it was written as \(written.description), according to the tree needletail.key-types"))
       }
       return !recorded.allSatisfy { $0.layout == layout }
     }

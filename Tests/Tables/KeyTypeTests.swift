@@ -256,6 +256,28 @@ struct KeyTypeTests {
     #expect(rejection { try put(Int32(4), in: name) }?.kind == .keyDecoding)
   }
 
+  @Test(arguments: names) func aMigrationInPlaceMayTakeSeveralUpdates(name: String) throws {
+    let (old, new) = (Table<Int64, String>(name, values: .utf8), Table<UInt64, String>(name, values: .utf8))
+    for key in Int64(1)...6 { try put(key, in: name) }
+    for batch in [[Int64(1), 2], [3, 4], [5, 6]] {
+      try database.update(.published) { update in
+        for key in batch {
+          try update.delete(key, in: old)
+          try update.put(UInt64(key), "new", in: new)
+        }
+      }
+    }
+    #expect(try keys(UInt64.self, in: name) == [1, 2, 3, 4, 5, 6])
+    try put(UInt64(7), in: name)
+    #expect(try accepts(Int64(1), in: name) == false)
+  }
+
+  @Test(arguments: names) func aWrongPutThatTheCheckMissesDoesNotLockOutTheRightType(name: String) throws {
+    try putRaw(Int64(1), Int64(2), in: name)
+    try put("wrong", in: name)
+    #expect(try accepts(Int64(1), in: name) == true)
+  }
+
   @Test(arguments: names) func otherDeletionsExcuseNothing(name: String) throws {
     let wide = Table<Int64, String>(name, values: .utf8)
     try put(Int32(1), in: name)

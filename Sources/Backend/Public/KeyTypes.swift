@@ -89,7 +89,10 @@ extension SnapshotView {
 struct KeyTypeUses {
   fileprivate struct Editor {
     let table: String
+    let type: ObjectIdentifier
     let use: KeyUse
+    /// False for the new type of a migration in place.
+    let isChecked: Bool
     let describe: KeyTypeDescription
   }
 
@@ -131,15 +134,18 @@ extension WriteBatch {
     describe: KeyTypeDescription?
   ) throws {
     // A migration in place deletes each row before it puts the replacement, so the table has keys of two types meanwhile.
-    let mayBeMigrating = keyTypes.hasDeleted(in: place)
+    let mayBeMigrating = try keyTypes.hasDeleted(in: place) && slice(place).count() > 0
     if !mayBeMigrating {
       try recordKeyType(in: place)
       try check(try slice(place), try keyTypeRecord(of: table))
     }
     keyTypes.notePassed(type, use, in: place)
-    if let describe, use == .put || (!mayBeMigrating && keyTypes.editors[place] == nil) {
-      keyTypes.editors[place] = KeyTypeUses.Editor(table: table, use: use, describe: describe)
-    }
+    let previous = keyTypes.editors[place]
+    guard let describe, use == .put || (!mayBeMigrating && previous == nil) else { return }
+    let isChecked = !mayBeMigrating || (previous?.type == type && previous?.isChecked == true)
+    // If one of the present ends remains after the update, the migration has not finished.
+    if !isChecked, previous?.isChecked == true { try recordKeyType(in: place, renews: true) }
+    keyTypes.editors[place] = .init(table: table, type: type, use: use, isChecked: isChecked, describe: describe)
   }
 
   /// Called at the end of an update.
@@ -151,12 +157,13 @@ extension WriteBatch {
     }
   }
 
-  /// A deletion adds no record, because it must work on a full disk.
-  func recordKeyType(in place: TreePlace) throws(DatabaseError) {
+  /// A deletion adds no record, because it must work on a full disk. Nor does a type that may be wrong.
+  func recordKeyType(in place: TreePlace, renews: Bool = false) throws(DatabaseError) {
     guard let editor = keyTypes.editors[place] else { return }
     let old = try keyTypeRecord(of: editor.table)
-    let new = editor.describe(try slice(place), old)
-    if new != old, old != nil || editor.use == .put { try setKeyTypeRecord(new, of: editor.table) }
+    guard old != nil || (editor.use == .put && editor.isChecked) else { return }
+    let new = editor.describe(try slice(place), renews ? nil : old)
+    if new != old { try setKeyTypeRecord(new, of: editor.table) }
   }
 
   func keyTypeRecord(of table: String) throws(DatabaseError) -> String? {
