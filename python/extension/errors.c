@@ -66,8 +66,8 @@ void *raise_code(int code) {
     return raise_system_error(cause, PyUnicode_FromFormat("%s", nt_last_error()));
   /* Only a commit, a sync or close() reports this. The library's message would tell the program to reopen the file. */
   if (code == NT_REPLACED)
-    return raise_error("Error", "the database file has been replaced or deleted, so the latest changes are not in the file "
-                                "that its path now names. The next transaction uses that file.");
+    return raise_error("Error", "the database file has been moved, replaced or deleted, so the latest changes are not in "
+                                "the file that its path now names. The next transaction uses that file.");
   return raise_error(error_class(code), "%s", nt_last_error());
 }
 
@@ -91,7 +91,7 @@ void raise_write_replaced(Environment *env) {
   PyObject *type, *error, *traceback;
   PyErr_Fetch(&type, &error, &traceback);
   PyErr_NormalizeException(&type, &error, &traceback);
-  raise_error("Error", "cannot write to %s: it has been deleted, or replaced by a file that does not open (%S)",
+  raise_error("Error", "cannot write to %s: it has been moved, deleted, or replaced by a file that does not open (%S)",
               PyBytes_AsString(env->file), error);
   Py_XDECREF(type);
   Py_XDECREF(error);

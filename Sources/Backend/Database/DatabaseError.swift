@@ -105,7 +105,7 @@ extension DatabaseError: CustomStringConvertible {
   public var description: String {
     switch self {
     case Self.turnTimedOut: "another process has a write transaction open"
-    case Self.replaced: "the database file has been replaced or deleted: close it and open it again"
+    case Self.replaced: "the database file has been moved, replaced or deleted: close it and open it again"
     case .io(let operation, ESTALE, _) where operation.hasPrefix(Self.sharingPrefix):
       "\(operation): its contents were overwritten while it was shared; close it in every process"
     case .io(let operation, EAGAIN, _) where operation.hasPrefix(Self.sharingPrefix):

@@ -235,7 +235,7 @@ extension Database {
   ///
   /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (it may or may not be saved),
   /// `latched`, `closed`, and `inUse` inside another update on the same thread or in a forked child. Throws `io` with
-  /// `ESTALE` if the file has been replaced or deleted.
+  /// `ESTALE` if the file has been moved, replaced or deleted.
   public func update<R>(_ durability: Durability = .durable, _ body: (borrowing Update) throws -> R) throws -> R {
     let (result, commit) = try publishUpdate(durability, body)
     try complete(commit)

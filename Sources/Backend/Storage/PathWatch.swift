@@ -30,6 +30,7 @@ final class PathWatch: @unchecked Sendable {
   /// The commits that have returned without a look at the path, and how many of them a later look has covered.
   private let unsyncedCommits = Atomic(0)
   private let checkedCommits = Atomic(0)
+  private let hasRejectedWrite = Atomic(false)
   private let other = Guarded<OtherFile?>(nil)
 
   private struct FileID: Equatable {
@@ -111,7 +112,8 @@ final class PathWatch: @unchecked Sendable {
       // Other threads wait for the first trial of a file, but not for the repeated ones of a file that has failed.
       if other?.hasWarned == true { postpone(notice) }
       do throws(DatabaseError) {
-        guard try opensOtherFile(&other, isAnnounced: notice != 0) else {
+        let isAnnounced = notice != 0 || hasRejectedWrite.load(ordering: .relaxed)
+        guard try opensOtherFile(&other, isAnnounced: isAnnounced) else {
           postpone(notice)
           return (false, nil)
         }
@@ -180,9 +182,11 @@ final class PathWatch: @unchecked Sendable {
     checkedCommits.max(commits, ordering: .relaxed)
   }
 
-  /// Throws if another file has the path, or if the file was deleted. A file that has only been moved keeps its commits.
+  /// Throws unless the path names the file. Readers then look at once, so that they do not find the rejected commit.
   func checkName() throws(DatabaseError) {
-    guard case .other(let status) = look(), status != nil || isAbandoned else { return }
+    guard case .other = look() else { return }
+    hasRejectedWrite.store(true, ordering: .relaxed)
+    readersSecond.store(0, ordering: .relaxed)
     writersSecond.store(0, ordering: .relaxed)
     throw .replaced
   }

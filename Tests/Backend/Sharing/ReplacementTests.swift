@@ -110,16 +110,24 @@ struct ReplacementTests {
     #expect(try edition(reader) == "live")
   }
 
-  @Test(arguments: [AccessMode.writer, .sharedWriter, .turnWriter], ["rename", "link", "deletion"])
+  @Test(arguments: [AccessMode.writer, .sharedWriter, .turnWriter], ["rename", "link", "deletion", "move"])
   func noCommitToAFileThatHasLostItsNameIsAcknowledged(mode: AccessMode, way: String) throws {
     let writer = try open(mode)
     try writer.update(.published) { _ = try $0.tree("unsynced") }
     #expect(throws: DatabaseError.replaced) {
       try writer.update { update in
         _ = try update.tree("lost")
-        if way == "deletion" { unlink(path) } else { try publish(way) }
+        if way == "deletion" {
+          unlink(path)
+        } else if way == "move" {
+          try move("live", "old")
+        } else {
+          try publish(way)
+        }
       }
     }
+    // A program that looks for its commit before it repeats it must not find it.
+    if access(path, F_OK) == 0 { #expect(try edition(writer) == nil) }
     #expect(throws: DatabaseError.replaced) { try writer.sync() }
     for durability in [Durability.published, .durable] {
       #expect(throws: DatabaseError.replaced) {
@@ -140,13 +148,5 @@ struct ReplacementTests {
     #expect(throws: DatabaseError.replaced) { try writer.update { _ = try $0.tree("lost") } }
     try wait { try edition(writer) == nil || warnings.withLock { !$0.isEmpty } }
     #expect(try edition(writer) == "live")
-  }
-
-  @Test func aFileThatHasOnlyMovedKeepsTakingCommits() throws {
-    let writer = try open(.writer)
-    try move("live", "moved")
-    try writer.update { _ = try $0.tree("later") }
-    writer.close()
-    #expect(try Database.open(directory.file("moved/db")).read { try $0.treeNames() } == ["live", "later"])
   }
 }
