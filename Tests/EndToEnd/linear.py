@@ -529,20 +529,23 @@ def tampered(lines):
     """Copies of the history that no store can have given: (name, lines)."""
     ok = re.compile(r":process (\d+), .*:type :ok, :revision (\d+)(.*)")
     answers, owner = {}, {}
-    writes = []
+    writes, stale_reads, newest = [], [], 0
     for number, line in enumerate(lines):
         found = re.match(r"\{:process (\d+), .*:type :invoke, (.*)\}", line)
         if found:
-            owner[found[1]] = found[2]
+            owner[found[1]] = (found[2], newest)
             continue
         found = ok.search(line)
         if not found:
             continue
-        request, revision = owner[found[1]], int(found[2])
+        (request, acknowledged), revision = owner[found[1]], int(found[2])
         if request.startswith(":f :put"):
             writes.append((revision, number))
+            newest = max(newest, revision)
         if request.startswith(":f :range") and ":end" not in request:
-            answers.setdefault(request, []).append((revision, number))
+            old, first = answers.setdefault(request, (revision, number))
+            if acknowledged > old + 100:
+                stale_reads.append((first, number))
     writes.sort()
     for (first, a), (second, b) in zip(writes, writes[1:]):
         if second == first + 1 and b > len(lines) // 2:
@@ -551,14 +554,11 @@ def tampered(lines):
             copy[b] = copy[b].replace(f":revision {second},", f":revision {first},")
             yield "the revisions of two puts exchanged", copy
             break
-    for seen in answers.values():
-        (old, a), (new, b) = seen[0], seen[-1]
-        if new > old + 100:
-            copy = list(lines)
-            stale = re.search(r":revision .*", copy[a])[0]
-            copy[b] = re.sub(r":revision .*", lambda _, stale=stale: stale, copy[b])
-            yield "a stale read", copy
-            break
+    # The earliest, because a refutation must try every order of the unanswered writes before it.
+    for a, b in stale_reads[:1]:
+        copy = list(lines)
+        copy[b] = copy[b][:copy[b].index(":revision ")] + copy[a][copy[a].index(":revision "):]
+        yield "a stale read", copy
 
 
 def run(report, programs, folder, options, rng):
