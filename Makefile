@@ -296,7 +296,7 @@ docs: deps ## Generate the API reference of the Swift libraries as HTML in .buil
 	$(SWIFT_BUILD) --target NeedletailLocal
 	.ci/docs .build/debug .build/docs
 
-messages: deps-python ## Regenerate Sources/Messages/Generated after a change in proto/
+messages: deps-python ## Regenerate Sources/RPC/Messages/Generated after a change in proto/
 	@bash .ci/dependencies proto
 	python3 .ci/messages
 

@@ -4,14 +4,15 @@ import PackageDescription
 /// Non-escapable views, such as `RawSpan` and `ReadTransaction`, need lifetime annotations.
 let settings: [SwiftSetting] = [.enableExperimentalFeature("Lifetimes")]
 
-/// A Swift module in `directory`. Its own directory has its name, without the prefix "Needletail".
+/// A Swift module in `directory`. Its own directory is `folder`, or has its name without the prefix "Needletail".
 func module(
-  _ name: String, in directory: String = "Sources", dependencies: [Target.Dependency] = [],
-  plugins: [Target.PluginUsage]? = nil
+  _ name: String, in directory: String = "Sources", folder: String? = nil, dependencies: [Target.Dependency] = [],
+  exclude: [String] = [], plugins: [Target.PluginUsage]? = nil
 ) -> Target {
   let prefix = "Needletail"
-  let path = "\(directory)/\(name.dropFirst(name.hasPrefix(prefix) ? prefix.count : 0))"
-  return .target(name: name, dependencies: dependencies, path: path, swiftSettings: settings, plugins: plugins)
+  let path = "\(directory)/\(folder ?? String(name.dropFirst(name.hasPrefix(prefix) ? prefix.count : 0)))"
+  return .target(
+    name: name, dependencies: dependencies, path: path, exclude: exclude, swiftSettings: settings, plugins: plugins)
 }
 
 /// A binary in `directory`. Its own directory has its name.
@@ -32,7 +33,7 @@ func external(_ name: String, _ package: String) -> Target.Dependency {
   .product(name: name, package: package, condition: .when(traits: ["Programs"]))
 }
 
-/// Imports go downwards only. docs/internals/architecture.md lists the modules in that order.
+/// Imports go downwards only. docs/internals/architecture.md lists the folders in that order.
 let package = Package(
   name: "needletail",
   products: [
@@ -62,80 +63,83 @@ let package = Package(
   ],
   targets: [
     // C shims, mostly headers.
-    .target(name: "CNeedletail", path: "Sources/Shims/CNeedletail"),
+    .target(name: "CNeedletail", path: "Sources/Support/Shims/CNeedletail"),
     // Overrides the detected CPU features, to measure their effect.
-    .target(name: "CProcessor", path: "Sources/Shims/CProcessor"),
+    .target(name: "CProcessor", path: "Sources/Support/Shims/CProcessor"),
     // The process's command-line arguments.
-    .target(name: "CArguments", path: "Sources/Shims/CArguments"),
+    .target(name: "CArguments", path: "Sources/Support/Shims/CArguments"),
     // Child processes that end with their parent.
-    .target(name: "CChildren", path: "Sources/Shims/CChildren"),
+    .target(name: "CChildren", path: "Sources/Support/Shims/CChildren"),
     // DNS queries that getaddrinfo does not offer.
-    .target(name: "CNames", path: "Sources/Shims/CNames"),
+    .target(name: "CNames", path: "Sources/Support/Shims/CNames"),
     // `make deps` installs these. With `pkgConfig`, a user of one library would be warned about the others' packages.
-    .systemLibrary(name: "CUring", path: "Sources/Shims/CUring"),
-    .systemLibrary(name: "CYAML", path: "Sources/Shims/CYAML"),
-    .systemLibrary(name: "CZstd", path: "Sources/Shims/CZstd"),
-    .systemLibrary(name: "CNghttp2", path: "Sources/Shims/CNghttp2"),
-    .systemLibrary(name: "CZlib", path: "Sources/Shims/CZlib"),
-    .systemLibrary(name: "COpenSSL", path: "Sources/Shims/COpenSSL"),
-    .systemLibrary(name: "CTLS", path: "Sources/Shims/CTLS"),
-    .systemLibrary(name: "CXCrypt", path: "Sources/Shims/CXCrypt"),
+    .systemLibrary(name: "CUring", path: "Sources/Support/Shims/CUring"),
+    .systemLibrary(name: "CYAML", path: "Sources/Support/Shims/CYAML"),
+    .systemLibrary(name: "CZstd", path: "Sources/Support/Shims/CZstd"),
+    .systemLibrary(name: "CNghttp2", path: "Sources/Support/Shims/CNghttp2"),
+    .systemLibrary(name: "CZlib", path: "Sources/Support/Shims/CZlib"),
+    .systemLibrary(name: "COpenSSL", path: "Sources/Support/Shims/COpenSSL"),
+    .systemLibrary(name: "CTLS", path: "Sources/Support/Shims/CTLS"),
+    .systemLibrary(name: "CXCrypt", path: "Sources/Support/Shims/CXCrypt"),
 
     // Threads, locks, clocks, and multi-producer, single-consumer queues.
-    module("NeedletailThreads", dependencies: ["CNeedletail"]),
+    module("NeedletailThreads", in: "Sources/Support", dependencies: ["CNeedletail"]),
 
     // The output buffer for responses. Storage fills it, and the transport sends it.
-    module("NeedletailBytes"),
+    module("NeedletailBytes", in: "Sources/Support"),
 
     // TLS over memory buffers, for the server's transport and for clients.
-    module("NeedletailTLS", dependencies: ["CTLS", "NeedletailBytes", "NeedletailThreads"]),
+    module("NeedletailTLS", in: "Sources/RPC", dependencies: ["CTLS", "NeedletailBytes", "NeedletailThreads"]),
 
     // YAML parsing, for the server's configuration file and the benchmark's matrix files.
-    module("NeedletailYAML", dependencies: ["CYAML"]),
+    module("NeedletailYAML", in: "Sources/Support", dependencies: ["CYAML"]),
 
     // The engine's descent from a root to a record.
-    .target(name: "CDescent", path: "Sources/CDescent"),
+    .target(name: "CDescent", path: "Sources/Backend/CDescent"),
     // The storage engine and the WAL do not depend on each other.
-    module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailThreads"]),
+    module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailThreads"], exclude: ["CDescent"]),
     module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
 
     // Typed tables. The module is separate so that the engine needs no Foundation.
-    module("NeedletailTables", dependencies: ["CNeedletail", "NeedletailBackend"]),
+    module("NeedletailTables", in: "Sources/Embedding", dependencies: ["CNeedletail", "NeedletailBackend"]),
 
     // Local reads: other processes read a replica's store.
-    module("NeedletailLocal", dependencies: ["NeedletailBackend", "NeedletailThreads"]),
+    module("NeedletailLocal", in: "Sources/Embedding", dependencies: ["NeedletailBackend", "NeedletailThreads"]),
 
     // The C API: include/needletail.h as a module, and its implementation. packaging/lib links the shared library.
-    .systemLibrary(name: "CNeedletailAPI", path: "Sources/Shims/CNeedletailAPI"),
+    .systemLibrary(name: "CNeedletailAPI", path: "Sources/Support/Shims/CNeedletailAPI"),
     module(
-      "NeedletailC", dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"]),
+      "NeedletailC", in: "Sources/Embedding",
+      dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"]),
 
     // Snapshot files. The module is separate so that embedding the engine needs neither zstd nor OpenSSL.
-    module("NeedletailSnapshot", dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"]),
+    module(
+      "NeedletailSnapshot", in: "Sources/Embedding",
+      dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"]),
 
     // Name resolution: SRV records, addresses and reverse names.
-    module("NeedletailNames", dependencies: ["CNames"]),
+    module("NeedletailNames", in: "Sources/Support", dependencies: ["CNames"]),
 
     // Reads and writes etcd's bbolt files.
-    module("NeedletailBolt"),
+    module("NeedletailBolt", in: "Sources/Programs/Formats"),
 
     // Key-value pairs as text: LMDB's dumps and JSON lines.
-    module("NeedletailDumps", dependencies: ["NeedletailMessages"]),
+    module("NeedletailDumps", in: "Sources/Programs/Formats", dependencies: ["NeedletailMessages"]),
 
     // Simulated hardware, for tests only.
     module(
-      "NeedletailSimulator", in: "Sources/Verification",
+      "NeedletailSimulator", in: "Tests/Simulation",
       dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"]),
 
     // Consensus: a state machine without dependencies, and the runner of etcd-raft's test scripts.
     module("NeedletailRaft"),
-    module("NeedletailRaftScript", in: "Sources/Verification", dependencies: ["NeedletailRaft"]),
+    module("NeedletailRaftScript", in: "Tests/Simulation", dependencies: ["NeedletailRaft"]),
     // Checks recorded histories for linearizability.
-    module("NeedletailChecker", in: "Sources/Verification"),
+    module("NeedletailChecker", in: "Tests/Simulation"),
 
     // Runs clusters of the production code with simulated disks, network and clocks.
     module(
-      "NeedletailClusterSimulator", in: "Sources/Verification",
+      "NeedletailClusterSimulator", in: "Tests/Simulation",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSimulator",
@@ -143,7 +147,7 @@ let package = Package(
       ]),
 
     executable(
-      "needletail-sim",
+      "needletail-sim", in: "Tests/Simulation",
       dependencies: [
         "NeedletailChecker", "NeedletailClusterSimulator", "NeedletailRaftScript", "NeedletailSimulator",
         external("ArgumentParser", "swift-argument-parser"),
@@ -153,38 +157,38 @@ let package = Package(
     module(
       "NeedletailMVCC", dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages"]),
     // The messages, frames and status codes that clients and servers share.
-    module("NeedletailMessages", dependencies: ["NeedletailBytes"]),
+    module("NeedletailMessages", in: "Sources/RPC", dependencies: ["NeedletailBytes"]),
     // Reactors, connections and HTTP.
     module(
-      "NeedletailTransport",
+      "NeedletailTransport", in: "Sources/RPC",
       dependencies: [
         "CNeedletail", "CNghttp2", "COpenSSL", "CUring", "CZlib", "NeedletailBytes", "NeedletailMessages",
         "NeedletailTLS", "NeedletailThreads",
       ]),
     // One member's policy, state machine and data directory. The server's threads drive it, and so does the simulator.
     module(
-      "NeedletailMember",
+      "NeedletailMember", in: "Sources/Server",
       dependencies: [
-        "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC",
+        "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
       ]),
     // Request handlers, independent of sockets and protocols.
     module(
-      "NeedletailServices",
+      "NeedletailServices", in: "Sources/Server",
       dependencies: [
         "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC", "NeedletailMessages",
         "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads", external("Logging", "swift-log"),
       ]),
     // The client protocols.
     module(
-      "NeedletailFrontend",
+      "NeedletailFrontend", in: "Sources/Server",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailMember",
         "NeedletailServices", "NeedletailThreads", "NeedletailTransport", external("Logging", "swift-log"),
       ]),
     // Assembles a member or a replica.
     module(
-      "NeedletailServer",
+      "NeedletailServer", in: "Sources/Server", folder: "Node",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailClient", "NeedletailFrontend", "NeedletailGRPCClient",
         "NeedletailMVCC", "NeedletailMessages", "NeedletailMember", "NeedletailNames", "NeedletailRaft",
@@ -193,13 +197,23 @@ let package = Package(
       ]),
     // The Swift client.
     module(
-      "NeedletailClient", dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"]),
+      "NeedletailClient", in: "Sources/RPC",
+      dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"]),
     // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
-    module("NeedletailGRPCClient", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
+    module(
+      "NeedletailGRPCClient", in: "Sources/RPC", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
+
+    // Restores snapshots, and converts them from and to etcd's format.
+    module(
+      "NeedletailSnapshotTools", in: "Sources/Programs/Formats",
+      dependencies: [
+        "CNeedletail", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailMessages", "NeedletailSnapshot",
+      ]),
 
     // `needletail db`, `wal` and `cluster`.
     module(
-      "NeedletailSubcommands",
+      "NeedletailSubcommands", in: "Sources/Programs",
       dependencies: [
         "NeedletailBackend", "NeedletailBytes", "NeedletailDumps", "NeedletailMVCC", "NeedletailMember",
         "NeedletailMessages", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
@@ -207,7 +221,7 @@ let package = Package(
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
     .plugin(name: "EmbedCommit", capability: .buildTool(), path: "Plugins/EmbedCommit", exclude: ["generate"]),
-    module("NeedletailCommit", plugins: ["EmbedCommit"]),
+    module("NeedletailCommit", in: "Sources/Support", plugins: ["EmbedCommit"]),
 
     // The binaries.
     executable(
@@ -223,7 +237,8 @@ let package = Package(
       "needletailctl",
       dependencies: [
         "CArguments", "CChildren", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
-        "NeedletailMVCC", "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailTLS",
+        "NeedletailMVCC", "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailSnapshotTools",
+        "NeedletailTLS",
         "NeedletailThreads",
       ]),
 
@@ -238,7 +253,8 @@ let package = Package(
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
         "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
-        "NeedletailMessages", "NeedletailSnapshot", "NeedletailCommit", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailMessages", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailCommit", "NeedletailTLS",
+        "NeedletailThreads",
         "NeedletailTransport",
         external("Histogram", "hdrhistogram-swift"),
       ],
@@ -333,7 +349,8 @@ let package = Package(
       dependencies: [
         "CNeedletail", "CNghttp2", "NeedletailBackend", "NeedletailBytes", "NeedletailClient", "NeedletailFrontend",
         "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServer",
-        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailTransport",
         "NeedletailWAL", "TestSupport", external("Logging", "swift-log"),
       ]),
   ],

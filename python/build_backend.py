@@ -37,7 +37,7 @@ def run(*command: str | Path) -> None:
 
 
 def version() -> str:
-    found: list[str] = re.findall(r'let program = "(.+)"', (ROOT / "Sources/Messages/Version.swift").read_text(encoding="utf-8"))
+    found: list[str] = re.findall(r'let program = "(.+)"', (ROOT / "Sources/RPC/Messages/Version.swift").read_text(encoding="utf-8"))
     return found[0]
 
 

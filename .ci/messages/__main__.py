@@ -1,4 +1,4 @@
-"""Writes what follows from proto/: Sources/Messages/Generated. It needs protoc, Debian's protobuf-compiler."""
+"""Writes what follows from proto/: Sources/RPC/Messages/Generated. It needs protoc, Debian's protobuf-compiler."""
 
 import argparse
 import base64
@@ -16,7 +16,7 @@ import structs
 
 ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto"
-OUTPUT = ROOT / "Sources" / "Messages" / "Generated"
+OUTPUT = ROOT / "Sources" / "RPC" / "Messages" / "Generated"
 HEAD = "// Written by `make messages` from proto/: a change belongs there.\n\n"
 
 JSON_TABLE = '''\

@@ -347,7 +347,7 @@ def check_source_paths(report, files):
     """A path may be relative to any directory, as in `Replica/Log/`. It may contain * and NAME."""
     paths = {"/" + path for path in files + os.listdir(ROOT)}
     paths |= {path[:at] for path in paths for at, character in enumerate(path) if character == "/"}
-    modules = os.listdir(os.path.join(ROOT, "Sources"))
+    modules = [part for path in files if path.startswith("Sources/") for part in path.split("/")[1:3]]
 
     def missing(page):
         for word in " ".join(code_spans(page) + blocks(page, "console")).split():

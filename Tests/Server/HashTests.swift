@@ -3,6 +3,7 @@ import Foundation
 import NeedletailBackend
 import NeedletailClient
 import NeedletailMVCC
+import NeedletailSnapshotTools
 import NeedletailTransport
 import Testing
 

@@ -5,6 +5,7 @@ import Foundation
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 import NeedletailWAL
 import Testing
 

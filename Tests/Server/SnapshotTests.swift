@@ -5,6 +5,7 @@ import NeedletailBackend
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 import NeedletailTransport
 import Testing
 

@@ -3,6 +3,7 @@ import Foundation
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 import NeedletailTransport
 import Testing
 

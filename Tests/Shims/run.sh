@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-shims=../../Sources/Shims/CNeedletail descent=../../Sources/CDescent
+shims=../../Sources/Support/Shims/CNeedletail descent=../../Sources/Backend/CDescent
 build() { clang -O2 -Wall -Werror -Wno-nullability-completeness -I $shims/include -I $descent/include processor.c $descent/lookups.c "$@"; }
 
 build -o "$out/native"

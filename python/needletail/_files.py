@@ -1,4 +1,4 @@
-"""Which file of a directory is the database, and which engine wrote it. Sources/Subcommands has the same rules."""
+"""Which file of a directory is the database, and which engine wrote it. Sources/Programs/Subcommands has the same rules."""
 
 import contextlib
 import fcntl

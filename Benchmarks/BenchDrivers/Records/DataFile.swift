@@ -7,6 +7,7 @@ import NeedletailLocal
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 
 final class DataFile {
   private static let lineMax = 1 << 30

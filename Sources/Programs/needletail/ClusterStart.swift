@@ -24,7 +24,7 @@ struct ClusterStart {
     var plan = configuration.options.plan
     plan.clientURLs = clientURLs
     guard !DataDirectory.isMade(configuration.dataDirectory) else {
-      if !configuration.options.node.forcesNewCluster, SnapshotRestore.awaitsStartAlone(configuration.dataDirectory) {
+      if !configuration.options.node.forcesNewCluster, DataDirectory.awaitsStartAlone(configuration.dataDirectory) {
         try requireSingleMember(plan)
       }
       plan.adoptInitialMemberURLs(HostLookup.addresses)

@@ -5,6 +5,7 @@ import NeedletailClient
 import NeedletailMember
 import NeedletailMessages
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 
 extension Command {
   static let snapshotSave = Command(

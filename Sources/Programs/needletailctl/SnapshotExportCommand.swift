@@ -2,6 +2,7 @@
 
 import NeedletailMember
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 
 extension Command {
   static let snapshotExport = Command(

@@ -5,6 +5,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailNames
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 
 extension Command {
   static let snapshotRestore = Command(

@@ -4,6 +4,7 @@ import NeedletailClient
 import NeedletailMember
 import NeedletailMessages
 import NeedletailSnapshot
+import NeedletailSnapshotTools
 
 final class StreamedSnapshot {
   private let path: String

@@ -1,1 +1,0 @@
-// The command-line tool for the simulator, the Raft scripts and the history checker. Their code is in Sources/Verification.
