@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
-from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError, _MainFlagsError
+from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
 from ._statistics import Statistics
 from ._system_errors import directory_error, with_code
@@ -156,9 +156,8 @@ class Environment(BaseEnvironment):
         lock = self._flags["lock"] or not self._flags["readonly"]
         return self._absolute_path, self._flags | {"readonly": True, "lock": lock}, os.path.basename(self._data_file)
 
-    def __setstate__(self, state: tuple[Any, ...]) -> None:
-        # Earlier releases have not pickled the name.
-        path, flags, name = state[0], state[1], state[2] if len(state) > 2 else DATA_FILE
+    def __setstate__(self, state: tuple[str, dict[str, bool], str]) -> None:
+        path, flags, name = state
         file = os.path.join(path, name)
         # Nothing is opened or raised here: multiprocessing.Pool hangs if unpickling a task fails.
         with contextlib.suppress(Error, OSError), choosing_file(path, name if flags["subdir"] else None) as chosen:
@@ -167,9 +166,7 @@ class Environment(BaseEnvironment):
 
     def _set_options(self, path: str, file: str, flags: dict[str, bool], txn_memory: int = 0) -> None:
         immutable = flags["readonly"] and not flags["lock"]
-        # The pickles of earlier releases lack "warm".
-        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], flags.get("warm", True), self._new_name == LMDB_FILE,
-                        txn_memory)
+        self._configure(absolute(file), flags["readonly"], immutable, flags["sync"], flags["warm"], self._new_name == LMDB_FILE, txn_memory)
         self._path, self._absolute_path, self._data_file, self._flags = path, absolute(path), absolute(file), flags
 
     def __enter__(self) -> Self:
@@ -210,7 +207,7 @@ class Environment(BaseEnvironment):
         """
         self._check_open()
         if key is None and (reverse_key or dupsort or integerkey or integerdup or dupfixed):
-            raise _MainFlagsError("the main database takes no flags; use a named one")
+            raise ValueError("the main database takes no flags; use a named one")
         if reverse_key:
             raise IncompatibleError("reverse_key is not supported")
         if key is None:

@@ -79,7 +79,7 @@ class InvalidError(Error):
 
 
 class InvalidParameterError(Error):
-    """An argument is invalid, or a database does not exist in the transaction."""
+    """An argument is invalid."""
 
     code = errno.EINVAL
 
@@ -132,14 +132,6 @@ class UnavailableError(Error):
 
 class StaleError(Error):
     """A LocalStore is older than max_staleness or min_revision allows. py-lmdb does not have this class."""
-
-
-class _MissingDatabaseError(BadDbiError, InvalidParameterError):
-    """Programs for py-lmdb catch the first base class, and those for release 0.3.0 the second."""
-
-
-class _MainFlagsError(IncompatibleError, ValueError):
-    """py-lmdb raises the second base class for flags of the main database, and earlier releases of Needletail the first."""
 
 
 # Needletail never raises the following exceptions. They exist because programs for py-lmdb catch them.

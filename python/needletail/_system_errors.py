@@ -1,7 +1,7 @@
 """The exceptions for failed system calls.
 
-Each is the class that py-lmdb raises for the errno, and also the one that release 0.3.0 raised, so that the `except`
-clauses of both kinds of programs match. Programs catch the base classes.
+Each is the class that py-lmdb raises for the errno. Its second base lets a program catch it with the other failures of the
+disk, or with all of the module's errors. Programs catch the base classes.
 """
 
 import builtins

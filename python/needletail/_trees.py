@@ -61,8 +61,8 @@ def existing_mark(txn: Transaction[Any], name: bytes, stem: bytes, wanted: bytes
     """As in py-lmdb, an existing database ignores the wanted flags. A plain one rejects them instead."""
     marks = txn._tree_marks(stem)
     if len(marks) > 1:
-        raise IncompatibleError(f"the file has a database {name!r} with {describe(marks[1])} and one without, which an earlier release "
-                                "or a program in another language has created; drop one of them with that program")
+        raise IncompatibleError(f"the file has a database {name!r} with {describe(marks[1])} and one without, which another program "
+                                "has created; drop one of them with that program")
     if wanted and marks == [b""]:
         raise IncompatibleError(f"the database {name!r} exists without {describe(wanted)}")
     return marks[0] if marks else None

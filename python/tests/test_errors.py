@@ -1,4 +1,4 @@
-"""The classes of errors, which must match the `except` clauses of programs for py-lmdb and for release 0.3.0."""
+"""The classes of errors, which must match the `except` clauses of programs for py-lmdb."""
 
 import errno
 import os

@@ -80,13 +80,6 @@ def test_two_databases_are_an_error_but_two_names_of_one_are_not(tmp_path, modul
     assert contents(create(module, tmp_path, b"new")) == {None: {b"k": b"new"}}
 
 
-def test_a_pickle_of_an_earlier_release_finds_either_file(tmp_path):
-    with _lmdb.open(create(_lmdb, tmp_path)) as env:
-        copy = needletail.Environment.__new__(needletail.Environment)
-        copy.__setstate__(env.__getstate__()[:2])
-        assert copy.begin().get(b"k") == b"v"
-
-
 def test_a_file_that_is_renamed_over_data_mdb_replaces_it(tmp_path):
     create(_lmdb, tmp_path / "db", b"old")
     (create(_lmdb, tmp_path / "staged", b"new") / "data.mdb").replace(tmp_path / "db/data.mdb")

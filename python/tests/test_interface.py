@@ -131,6 +131,7 @@ def test_existence_tests_read_little_from_a_cold_cache(tmp_path, count, small_re
     (needletail.IncompatibleError, lambda txn: txn.env.begin(parent=txn, write=True)),
     (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"named", txn=txn, integerkey=True)),
     (needletail.IncompatibleError, lambda txn: txn.env.open_db(b"a", txn=txn, reverse_key=True)),
+    (ValueError, lambda txn: txn.env.open_db(txn=txn, dupsort=True)),
     (needletail.LockError, lambda txn: txn.env.begin(write=True)),
     (needletail.NotFoundError, lambda txn: txn.env.open_db(b"absent", create=False)),
 ])
@@ -165,9 +166,8 @@ def test_a_dropped_database_stays_in_older_snapshots(env):
     with env.begin(write=True) as txn:
         txn.drop(named)
     assert old.get(b"key", db=named) == b"value"
-    with pytest.raises(needletail.InvalidParameterError, match="does not exist") as error:
+    with pytest.raises(needletail.BadDbiError, match="does not exist"):
         env.begin().get(b"key", db=named)
-    assert isinstance(error.value, needletail.BadDbiError)
 
 
 def test_stat_and_ids(env, records):
