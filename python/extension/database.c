@@ -17,9 +17,9 @@ static bool find_tree(Database *db, Transaction *txn) {
   int code = db->attachment_id == txn->attachment_id ? nt_count(txn->handle, tree, &count)
                                                      : nt_tree_open_bytes(txn->handle, object_bytes(db->name), 0, &tree);
   if (code == NT_NOT_FOUND)
-    return raise_error("BadDbiError", "the database '%s' does not exist in this transaction", name);
+    return raise_error("InvalidParameterError", "the database '%s' does not exist in this transaction", name);
   if (code == NT_OK && names_is_alias(db) && (code = names_check_alias(txn->handle)) == NT_NOT_FOUND)
-    return raise_error("BadDbiError", "'default' is no longer the main database; call open_db() again");
+    return raise_error("InvalidParameterError", "'default' is no longer the main database; call open_db() again");
   if (!succeeded(code)) return false;
   db->attachment_id = txn->attachment_id;
   db->handle = txn->existing_tree = tree;

@@ -9,7 +9,6 @@ import warnings
 # py-lmdb's reasons for the codes that are not an errno.
 REASONS = {
     0: "Successful return: 0",
-    -30780: "MDB_BAD_DBI: The specified DBI handle was closed/changed unexpectedly",
     -30781: "MDB_BAD_VALSIZE: Unsupported size of key/DB name/data, or wrong DUPFIXED size",
     -30784: "MDB_INCOMPATIBLE: Operation and DB incompatible, or DB flags changed",
     -30790: "MDB_READERS_FULL: Environment maxreaders limit reached",
@@ -79,7 +78,7 @@ class InvalidError(Error):
 
 
 class InvalidParameterError(Error):
-    """An argument is invalid."""
+    """An argument is invalid, or a database does not exist in the transaction."""
 
     code = errno.EINVAL
 
@@ -120,12 +119,6 @@ class VersionMismatchError(Error):
     code = -30794
 
 
-class BadDbiError(Error):
-    """A named database does not exist in the transaction, because it was dropped or its creation was aborted."""
-
-    code = -30780
-
-
 class UnavailableError(Error):
     """No replica serves local reads in the data directory. py-lmdb does not have this class."""
 
@@ -135,6 +128,7 @@ class StaleError(Error):
 
 
 # Needletail never raises the following exceptions. They exist because programs for py-lmdb catch them.
+class BadDbiError(Error): ...
 class BadRslotError(Error): ...
 class BadTxnError(Error): ...
 class CursorFullError(Error): ...

@@ -55,7 +55,7 @@ def test_the_file_records_the_flag(env, tags):
     with env.begin(write=True) as txn:
         txn.drop(tags)
     assert not env.open_db(b"tags").flags()["dupsort"]
-    with pytest.raises(needletail.BadDbiError, match="'tags' does not exist"), env.begin(db=tags) as txn:
+    with pytest.raises(needletail.InvalidParameterError, match="'tags' does not exist"), env.begin(db=tags) as txn:
         txn.get(b"a")
 
 

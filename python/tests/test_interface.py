@@ -166,7 +166,7 @@ def test_a_dropped_database_stays_in_older_snapshots(env):
     with env.begin(write=True) as txn:
         txn.drop(named)
     assert old.get(b"key", db=named) == b"value"
-    with pytest.raises(needletail.BadDbiError, match="does not exist"):
+    with pytest.raises(needletail.InvalidParameterError, match="does not exist"):
         env.begin().get(b"key", db=named)
 
 

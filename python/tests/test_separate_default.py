@@ -74,7 +74,7 @@ def test_an_alias_never_reads_a_file_with_a_separate_default(tmp_path):
         with pytest.warns(UserWarning, match="main database"):
             alias = second.open_db(b"default")
         put(first, b"key", b"main")
-        with pytest.raises(needletail.BadDbiError, match=r"call open_db\(\) again"):
+        with pytest.raises(needletail.InvalidParameterError, match=r"call open_db\(\) again"):
             second.begin(alias).get(b"key")
 
 
