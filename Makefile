@@ -3,9 +3,8 @@ SWIFT    ?= swift
 SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
 # `swift build -c release`, with flags and a CPU priority for each module.
 BUILD_RELEASE = .ci/swift-build
-# Tests/Released/makers stays as it was.
-SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Tests/Released/consumer Benchmarks \
-            Fuzz/Sources perf/count-reads.swift
+# The programs in Tests/Released stay as they were.
+SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Benchmarks Fuzz/Sources perf/count-reads.swift
 PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
 STATIC    = --scratch-path .build-static --static-swift-stdlib
@@ -52,7 +51,7 @@ endif
 
 .PHONY: help help-all deps deps-python deps-basic deps-test deps-kubernetes build build-bench static install deb image lib install-lib \
         wheel install-test-wheel serve cluster quick test test-full build-tests build-test-lib build-released test-unit test-lib test-python \
-        test-smoke test-released test-released-data test-interfaces test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
+        test-smoke test-released test-released-data test-swift-api test-fuzzers test-shipped-lib test-end-to-end \
         test-released-manual test-mixed-python test-repeat search list-end-to-end test-speed bench figures check lint lint-swift lint-python docs messages server-flags
 
 # $(call describe,HEADING,REGEX) prints the matching targets with their comments, in the order of their definitions.
@@ -153,14 +152,14 @@ test: ## Run the tests for every commit: unit tests, C, Python, released data an
 	  test-released-data:build-test-lib
 
 # test-speed runs alone: on a busy machine, work that timers trigger adds to each request's count.
-test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, other end-to-end tests, interfaces, mixed versions and instruction counts
+test-full: ## Run the tests that .ci/run adds to `make test`: long unit tests, other end-to-end tests, examples, mixed versions and instruction counts
 	@echo "make test-full: about 30 minutes on two cores after \`make test\`. Logs: .build-logs"
 	@$(MAKE) --no-print-directory deps-test
 	@TEST_TIER=long MARKS='not smoke' .ci/stages --jobs 2 $@ \
 	  build-tests build build-released lib:build test-unit:build-tests \
-	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-interfaces:build,build-tests test-shipped-lib:lib \
+	  build-test-lib:build-tests test-swift-api:build-tests test-fuzzers:build-tests test-shipped-lib:lib \
 	  test-mixed-python:build-released,build-test-lib test-python:build-test-lib test-released-manual:build-test-lib,test-swift-api \
-	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-interfaces,test-mixed-python \
+	  test-end-to-end:build-released,build-test-lib,test-unit,test-shipped-lib,test-swift-api,test-fuzzers,test-mixed-python \
 	  test-speed:test-end-to-end,test-python,test-released-manual
 
 # Builds the unit tests and all four binaries. Building a single product in this directory would recompile every module.
@@ -175,7 +174,7 @@ build-test-lib: deps-basic build-tests
 	$(call install-wheel,.build-test/python/dist,.build-test/python/site)
 
 build-released: deps-basic
-	.ci/previous-release 0.7.0
+	.ci/previous-release
 
 test-unit: deps-basic build-tests ## Run the Swift tests, with assertions (FILTER=regex: only matching tests)
 	$(UNIT_TESTS) --tier $(TEST_TIER) --filter '$(FILTER)' --skip '$(SKIP)'
@@ -190,10 +189,10 @@ python-tier-short = $() and not long
 python-tier-long  = $() and long
 test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own tests (KEYWORDS=expression: pytest's -k)
 	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)' \
-	  -m 'not soak and not mixed and not release$(python-tier-$(TEST_TIER))'
+	  -m 'not soak and not mixed$(python-tier-$(TEST_TIER))'
 
 test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
-	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m 'mixed and not release' python/tests/test_previous_release.py --durations=5
+	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m mixed python/tests/test_previous_release.py --durations=5
 
 test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without assertions
 	Tests/C/run $(LIB)
@@ -201,7 +200,7 @@ test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without
 test-smoke: deps-basic build-tests build-test-lib ## Run one end-to-end test of each feature
 	$(END_TO_END) -m smoke --numprocesses=2 --programs=$(TESTED) --tools=$(TESTED)
 
-test-released: test-released-data test-interfaces test-swift-api test-released-manual ## Test compatibility with all releases: the next four targets
+test-released: test-released-data test-swift-api test-released-manual ## Test the data of every release, and the manual of the previous one: the next three targets
 
 test-released-data: build-test-lib ## Open the data of every release
 	Tests/Released/check-data.sh $(TESTED)
@@ -212,24 +211,15 @@ test-released-data: build-test-lib ## Open the data of every release
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.6.0/check.py $(TESTED) .build-test/lib
 	PYTHONPATH=.build-test/python/site $(PYTHON) Tests/Released/0.7.0/check.py $(TESTED)
 
-test-interfaces: deps-basic build build-tests ## Use every released flag, command, metric and route
-	mkdir -p .build-test/programs
-	ln -sf $(abspath $(PRODUCTS)/needletail $(PRODUCTS)/needletailctl $(TESTED)/needletail-bench $(TESTED)/needletail-sim) \
-	  .build-test/programs
-	Tests/Released/check-face.sh .build-test/programs
-
-test-swift-api: deps-basic build-tests ## Compare the Swift API with every release, and build and run programs that use it
-	.ci/api $(TESTED)
+test-swift-api: deps-basic build-tests ## Build the API reference, and build and run programs that use the Swift libraries
 	.ci/docs $(TESTED) .build-test/docs
-	Tests/Released/consumer/run.sh . $(TESTED)/needletail .build-consumer
-	Tests/Embedding/run.sh $(TESTED)/needletail .build-consumer
-	Tests/Released/0.6.0/check-tables.sh . .build-consumer
-	Tests/Released/0.7.0/check-tables.sh . .build-consumer
+	Tests/Embedding/run.sh $(TESTED)/needletail .build-embedding
+	Tests/Released/check-tables.sh .build-embedding
 
 # Not concurrently with test-swift-api, whose build of the libraries it reuses.
-test-released-manual: build-test-lib ## Run the examples of the released manuals, and look for their flags and metrics
+test-released-manual: build-test-lib ## Run the examples of the previous release's manual, and look for its flags and metrics
 	PYTHON=$(abspath $(PYTHON)) PYTHONPATH=$(CURDIR)/.build-test/python/site \
-	  Tests/Released/0.7.0/check-manual.sh $(TESTED) .build-test/lib .build-consumer
+	  Tests/Released/0.7.0/check-manual.sh $(TESTED) .build-test/lib .build-embedding
 
 test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each on a few inputs
 	Fuzz/build $(TESTED) .build-test/fuzz/needletail-fuzz -Onone
@@ -241,7 +231,7 @@ test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_loc
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(BUILD_RELEASE) --product swift-client-bench
-	$(END_TO_END) -m 'not soak and not release$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
+	$(END_TO_END) -m 'not soak$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED) --scripts='$(SCRIPTS)'
 
 test-repeat: build-tests $(if $(KEYWORDS),deps-test build) ## Run tests 20 times with fresh seeds on a busy core (FILTER=regex: Swift tests; KEYWORDS=expression: end-to-end tests; TIMES=n)

@@ -4,7 +4,7 @@
 FIRST_PARTS = soak-simulator soak-linear
 SOAK_PARTS = $(FIRST_PARTS) soak-backend soak-modules soak-engine soak-kills soak-cluster soak-etcd soak-end-to-end \
              soak-crowd soak-python soak-replica soak-local-reads
-PARTS ?= $(FIRST_PARTS) mutants sanitize-address fuzz sanitize-thread test-old-releases test-packages test-kernels \
+PARTS ?= $(FIRST_PARTS) mutants sanitize-address fuzz sanitize-thread test-packages test-kernels \
          $(filter-out $(FIRST_PARTS),$(SOAK_PARTS))
 
 MUTANTS      ?=
@@ -38,7 +38,7 @@ SIM      = $(TESTED)/needletail-sim
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
 against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail --timed
 
-.PHONY: release-check build-asan build-old-releases sanitize soak soak-unit $(PARTS) $(SOAK_PARTS)
+.PHONY: release-check build-asan sanitize soak soak-unit $(PARTS) $(SOAK_PARTS)
 
 release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
 	@bash .ci/dependencies cross && bash .ci/dependencies image && bash .ci/dependencies guest
@@ -72,17 +72,6 @@ sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread s
 fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kept in .build-fuzz (FUZZED="names": only those targets; FUZZ_CORPUS=dir)
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
 	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --corpus '$(FUZZ_CORPUS)' --jobs $(CPUS) $(FUZZED)
-
-build-old-releases: deps-basic
-	.ci/previous-release 0.2.0
-	.ci/previous-release 0.3.0
-	.ci/previous-release 0.4.0
-	.ci/previous-release 0.5.0
-	.ci/previous-release 0.6.0
-
-test-old-releases: deps-test build build-tests build-old-releases install-test-wheel ## Test upgrades, mixed clusters and shared files with 0.2.0 to 0.6.0
-	PYTHONPATH=.build-python/site $(PYTHON) -m pytest -m release python/tests/test_release_0_3_0.py python/tests/test_previous_release.py
-	$(END_TO_END) -m release --numprocesses=$(JOBS) --programs=$(PRODUCTS) --tools=$(TESTED)
 
 test-packages: deps-test build install-test-wheel static ## Build, install and run the Debian package, the image, the wheel and the Swift package
 	@bash .ci/dependencies cross
@@ -121,7 +110,7 @@ soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC m
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
 	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/everyCrashInALongRandomWorkload'
 
-soak-kills: build-released build-old-releases ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
+soak-kills: build-released ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
 	$(call script,kill) --cycles 20
 	$(call script,kill) --cycles $(SOAK_CYCLES) --alarms 20 --records 2000 --seconds 0.25 --quiet $(if $(SOAK_TALLY),--tally $(SOAK_TALLY))
 	NEEDLETAIL_KILL_STRIDE=1 $(END_TO_END) -k killed_at_every_step -m 'not soak' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \

@@ -1,8 +1,40 @@
-# What run.sh and package.sh share. Sets `here`, `checkout`, `work` (a folder that goes with the script) and `pages`.
+# Shared by the scripts here and in Tests/Released. Sets `here`, `checkout`, `pages`, and `work`, a directory that is removed at exit.
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
-. "$checkout/Tests/Released/consumer/common.sh"
 pages=(embedding-page tables-page sharing-page client-page readme)
+work=$(mktemp -d)
+server=
+trap '[ -z "$server" ] || kill "$server" 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+
+# Sets `package` to a directory without sources in the build directory $1. Its path is the same for every package and run, so the
+# compiler's command lines for the libraries do not change and their objects are reused. One script at a time can use it.
+prepare_package() {
+  mkdir -p "$1/package"
+  package=$(cd "$1/package" && pwd)
+  rm -rf "$package/Package.swift" "$package/Package.resolved" "$package/Sources"
+}
+
+# Builds all products of `package` unoptimised, and sets `programs` to their directory.
+build_package() {
+  # A cached build plan could be that of another package, or of another value of NEEDLETAIL.
+  "${SWIFT:-swift}" build --package-path "$package" --disable-build-manifest-caching --disable-index-store -debug-info-format none
+  programs=$package/.build/debug
+}
+
+# Starts the binary $1 on $work/socket, and waits until it is healthy.
+start_server() {
+  "$1" --data-dir "$work/data" --listen-client-urls "unix://$work/socket" 2> "$work/log" &
+  server=$!
+  local deadline=$((SECONDS + 120))
+  until curl -sf --noproxy '*' --max-time 120 --unix-socket "$work/socket" -o /dev/null http://localhost/health; do
+    if ! kill -0 "$server" 2>/dev/null || [ "$SECONDS" -ge "$deadline" ]; then
+      echo "$1 did not become healthy:" >&2
+      tail -5 "$work/log" >&2
+      exit 1
+    fi
+    sleep 0.1
+  done
+}
 
 # Copies the package to the directory $1; -L because some files are links. Preserved timestamps avoid a recompilation.
 lay_out() {

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds these programs against the libraries of this checkout, and runs them with the server binary SERVER:
 #     run.sh SERVER [BUILD_DIR [NAME]]
-# A BUILD_DIR that is kept makes the next build short. Tests/Released/consumer/run.sh can use the same one, but not concurrently.
+# A BUILD_DIR that is kept makes the next build short. The scripts of Tests/Released can use the same one, but not concurrently.
 # With a NAME, only the checks whose name contains it run, and no page's code.
 set -euo pipefail
 [ $# -ge 1 ] && [ -f "$1" ] && [ -x "$1" ] || { sed -n '2,5s/^# //p' "$0"; exit 2; }

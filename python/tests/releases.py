@@ -1,4 +1,4 @@
-"""Processes that open a database with the module of a given release. `.ci/previous-release` builds the earlier modules."""
+"""Processes that open a database with the module of this release, or with the one that `.ci/previous-release` builds."""
 
 import importlib
 import json
@@ -14,10 +14,6 @@ import needletail
 ROOT = Path(__file__).resolve().parents[2]
 CURRENT, PREVIOUS = "current", "0.7.0"
 BUILDS = {
-    "0.3.0": ROOT / ".build-released/d045a74",
-    "0.4.0": ROOT / ".build-released/ae75d44",
-    "0.5.0": ROOT / ".build-released/1b1ce00",
-    "0.6.0": ROOT / ".build-released/00d08a5",
     PREVIOUS: ROOT / ".build-released/bee9342",
     CURRENT: ROOT / ".build-test/release",
 }
@@ -30,7 +26,7 @@ class Process:
         variables = dict(os.environ)
         if release != CURRENT:
             site = BUILDS[release] / "site"
-            assert site.exists(), f"{site} is missing: run `.ci/previous-release {release}`"
+            assert site.exists(), f"{site} is missing: run `.ci/previous-release`"
             variables["PYTHONPATH"] = str(site)
         self.name = f"{release} {options}"
         self.child = subprocess.Popen([sys.executable, __file__, module], env=variables, text=True,

@@ -1,5 +1,4 @@
-"""Processes of an earlier release and of this one share a database and take turns. `make test-mixed-python` runs these tests with
-the previous release, and `make test-old-releases` with 0.4.0 to 0.6.0.
+"""Processes of the previous release and of this one share a database and take turns. `make test-mixed-python` runs these tests.
 
 NEEDLETAIL_SEED selects the edits and the steps, and NEEDLETAIL_KILLS sets the number of kills under load.
 """
@@ -9,37 +8,27 @@ import os
 import random
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from ledger import acknowledged
 from releases import BUILDS, CURRENT, PREVIOUS, Process
 
 pytestmark = pytest.mark.mixed
-# Stands for the release that the fixture `old_version` names.
-OLD = "old"
-BOTH = (OLD, CURRENT)
-SYNCERS = [(OLD, CURRENT, True), (OLD, CURRENT, False), (CURRENT, OLD, False)]
-each_syncer = pytest.mark.parametrize("old_version, writing, syncing, sync", [
-    *((PREVIOUS, *syncer) for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
-    *(pytest.param(version, *syncer, marks=pytest.mark.release) for version in ("0.6.0", "0.5.0") for syncer in [*SYNCERS, (CURRENT, OLD, True)]),
-    # In 0.4.0, `sync()` does nothing unless the environment was opened with `sync=False`.
-    *(pytest.param("0.4.0", *syncer, marks=pytest.mark.release) for syncer in SYNCERS),
-])
+BOTH = (PREVIOUS, CURRENT)
+each_syncer = pytest.mark.parametrize("writing, syncing, sync", [(*pair, sync) for pair in (BOTH, BOTH[::-1]) for sync in (True, False)])
 
 
 class Database:
     """Runs processes one step at a time, and compares the database with a model of its commits."""
 
-    def __init__(self, path, old_version, chance, stack):
+    def __init__(self, path, chance, stack):
         self.path, self.chance, self.stack = path, chance, stack
-        self.versions = {OLD: old_version, CURRENT: CURRENT}
         # The IDs of the commits. A kill of the last writer may undo all but the first `durable` of them.
         self.history, self.durable = [], 0
         self.last_writer, self.may_roll_back = None, False
 
     def open(self, release, **options):
-        return self.stack.enter_context(Process(self.versions[release], "ledger", self.path, **options))
+        return self.stack.enter_context(Process(release, "ledger", self.path, **options))
 
     def seed(self):
         return self.chance.getrandbits(32)
@@ -90,25 +79,20 @@ class Database:
         self.close(writer)
 
     def check(self):
-        for version in self.versions.values():
-            subprocess.run([BUILDS[version] / "needletail", "db", "check", self.path / "data.ntdb"], check=True)
+        for release in BOTH:
+            subprocess.run([BUILDS[release] / "needletail", "db", "check", self.path / "data.ntdb"], check=True)
 
 
 ENDINGS = [Database.close, Database.exit, Database.kill, Database.kill_in_transaction]
 
 
-@pytest.fixture(params=[PREVIOUS, *(pytest.param(version, marks=pytest.mark.release) for version in ("0.6.0", "0.5.0", "0.4.0"))])
-def old_version(request):
-    return request.param
-
-
 @pytest.fixture
-def database(tmp_path, old_version):
+def database(tmp_path):
     """After the test, the remaining processes are killed, and both releases check the file."""
     seed = int(os.environ.get("NEEDLETAIL_SEED", "1"))
     print(f"NEEDLETAIL_SEED={seed}")
     with contextlib.ExitStack() as stack:
-        database = Database(tmp_path / "db", old_version, random.Random(seed), stack)
+        database = Database(tmp_path / "db", random.Random(seed), stack)
         yield database
     database.check()
 
@@ -136,23 +120,18 @@ def test_sync_covers_a_commit_of_the_other_release(database, writing, syncing, s
 
 
 @each_syncer
-def test_sync_covers_a_commit_before_an_open_transaction_of_the_other_release(database, old_version, writing, syncing, sync):
-    """With 0.4.0 on either side, the sync may wait for that transaction. If it returns earlier, the commit must be durable."""
+def test_sync_covers_a_commit_before_an_open_transaction_of_the_other_release(database, writing, syncing, sync):
     writer, syncer = database.open(writing, sync=False), database.open(syncing, sync=sync)
     database.commit(writer)
     database.begin(writer)
-    with ThreadPoolExecutor(1) as pool, writer:
-        call = pool.submit(database.sync, syncer)
-        if old_version == "0.4.0" and wait([call], 0.3).not_done:
-            writer("txn.abort()")
-        call.result(120)
-        database.kill(writer)
+    database.sync(syncer)
+    database.kill(writer)
     database.commit(syncer)
 
 
 @pytest.mark.parametrize("aborts", [False, True])
 def test_old_release_continues_from_a_checkpoint_during_a_transaction(database, aborts):
-    writer, old = database.open(CURRENT, sync=False), database.open(OLD)
+    writer, old = database.open(CURRENT, sync=False), database.open(PREVIOUS)
     for _ in range(10):
         database.commit(writer)
     database.begin(writer)
@@ -225,51 +204,10 @@ def test_kills_under_load_lose_no_durable_commit_and_tear_no_read(database, tmp_
             assert set(acknowledged(durable)) <= set(writer("latest(env)"))
 
 
-@pytest.mark.parametrize("one, other", [
-    (PREVIOUS, CURRENT), (CURRENT, PREVIOUS),
-    *(pytest.param(*pair, marks=pytest.mark.release) for pair in [("0.6.0", CURRENT), (CURRENT, "0.6.0")]),
-])
+@pytest.mark.parametrize("one, other", [BOTH, BOTH[::-1]])
 def test_both_releases_edit_the_same_duplicates(tmp_path, one, other):
     with Process(one, "ledger", tmp_path / "db") as first, Process(other, "ledger", tmp_path / "db") as second:
         first('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"3"), txn.put(b"k", b"2"), txn.commit()]')
         second('[(txn := env.begin(env.open_db(b"tags"), write=True)).put(b"k", b"1"), txn.delete(b"k", b"2"), txn.commit()]')
         for process in (first, second):
             assert process('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "3"]
-
-
-@pytest.mark.release
-def test_release_0_5_0_neither_misreads_nor_loses_duplicates(tmp_path):
-    """docs/upgrading.md states each of these results."""
-    (tmp_path / "copy").mkdir()
-    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process("0.5.0", "ledger", tmp_path / "db") as old:
-        new('[(txn := env.begin(env.open_db(b"tags", dupsort=True), write=True)).put(b"k", b"1"), txn.put(b"k", b"2"), txn.commit()]')
-        for call in ('env.open_db(b"tags", create=False)', f"env.copy({str(tmp_path / 'copy')!r})"):
-            with pytest.raises(RuntimeError, match="does not exist"):
-                old(call)
-        assert (old('list(env.begin(plain := env.open_db(b"tags")).cursor())'), os.listdir(tmp_path / "copy")) == ([], [])
-        with pytest.raises(RuntimeError, match="with dupsort and one without"):
-            new('env.open_db(b"tags")')
-        old("[(txn := env.begin(write=True)).drop(plain), txn.commit()]")
-        assert new('[value.decode() for _, value in env.begin(env.open_db(b"tags")).cursor()]') == ["1", "2"]
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("flag", ["integerkey", "integerdup"])
-def test_release_0_6_0_neither_misreads_nor_loses_integers(tmp_path, flag):
-    """docs/upgrading.md states each of these results."""
-    (tmp_path / "copy").mkdir()
-    read = '[value.decode() for _, value in env.begin(env.open_db(b"ids")).cursor()]'
-    with Process(CURRENT, "ledger", tmp_path / "db") as new, Process("0.6.0", "ledger", tmp_path / "db") as old:
-        new(f'[(txn := env.begin(env.open_db(b"ids", {flag}=True), write=True)).put(b"1234", b"5678"), txn.commit()]')
-        assert old("env.dbs()") == [repr(b"ids\0k" if flag == "integerkey" else b"ids\0i")]
-        for options, message in (("create=False", "does not exist"), (f"{flag}=True", "not supported")):
-            with pytest.raises(RuntimeError, match=message):
-                old(f'env.open_db(b"ids", {options})')
-        old(f"env.copy({str(tmp_path / 'copy')!r})")
-        with Process(CURRENT, "ledger", tmp_path / "copy") as copy:
-            assert copy(read) == ["5678"]
-        assert old('list(env.begin(plain := env.open_db(b"ids")).cursor())') == []
-        with pytest.raises(RuntimeError, match=f"{flag} and one without"):
-            new(read)
-        old("[(txn := env.begin(write=True)).drop(plain), txn.commit()]")
-        assert new(read) == ["5678"]

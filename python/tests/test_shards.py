@@ -160,13 +160,3 @@ def test_the_layout_changes_with_the_257th_reader():
 
     store("db", b"value")
     isolated(scenario)
-
-
-def test_extra_readers_wait_for_the_end_of_a_writer_of_0_3_0():
-    store("db", b"value")
-    with needletail.open("db", readonly=True), blocks_taken(1, 255):
-        # That release locks only this byte.
-        with locked("db/data.ntdb", 0, 1), pytest.raises(needletail.ReadersFullError):
-            needletail.open("db", readonly=True)
-        assert layout() == 1
-        needletail.open("db", readonly=True).close()

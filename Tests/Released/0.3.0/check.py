@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module keep what release 0.3.0 offered?"""
+"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module open all that release 0.3.0 stored?"""
 
 import importlib.util
-import inspect
 import json
 import os
 import subprocess
@@ -10,10 +9,10 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
+INCLUDE = HERE.parent / "0.7.0/data"
 
 
 def earlier_check() -> Any:
@@ -53,37 +52,10 @@ def shared_file() -> None:
         base.run(f"needletail db check {path}/data.ntdb")
 
 
-def python_names(module: ModuleType) -> Iterator[dict[str, Any]]:
-    """Public names, with the base classes of errors and the parameters of functions."""
-    for owner in (module, module.Environment, module.Transaction, module.Cursor):
-        for name, value in inspect.getmembers(owner):
-            if name.startswith("_") or inspect.ismodule(value):
-                continue
-            line: dict[str, Any] = {"name": name if owner is module else f"{owner.__name__}.{name}", "parameters": [], "bases": []}
-            if inspect.isclass(value) and issubclass(value, Exception):
-                line["bases"] = [parent.__name__ for parent in value.__mro__[1:]]
-            elif callable(value):
-                try:
-                    line["parameters"] = [str(p.replace(annotation=p.empty)) for p in inspect.signature(value).parameters.values()]
-                except ValueError:
-                    pass
-            yield line
-
-
-def python_api() -> None:
-    import needletail
-
-    found = {line["name"]: line for line in python_names(needletail)}
-    for old in base.expected("python"):
-        new = found.get(old["name"])
-        base.check(new and new["parameters"][:len(old["parameters"])] == old["parameters"] and set(old["bases"]) <= set(new["bases"]),
-                   f"Python: {old} is now {new}")
-
-
 def c_api() -> None:
-    """A program that is compiled with 0.3.0's header calls every function of the new library."""
+    """A program that is compiled with the previous release's header uses the new library."""
     library = Path(sys.argv[2])
-    subprocess.run(["cc", "-I", HERE / "data", HERE / "program.c", "-L", library, "-l:libneedletail.so.0", "-o", "program"], check=True)
+    subprocess.run(["cc", "-I", INCLUDE, HERE / "program.c", "-L", library, "-l:libneedletail.so.0", "-o", "program"], check=True)
     done = subprocess.run(["./program", "c.ntdb"], env={"LD_LIBRARY_PATH": str(library)}, capture_output=True, text=True, timeout=300)
     base.check(done.returncode == 0, f"the C program: status {done.returncode}: {done.stderr}")
 
@@ -96,7 +68,7 @@ def results() -> None:
     base.run("needletail-bench matrix matrix.yaml --out new.jsonl --dir .")
     old_fields, new_fields = ({field for line in Path(name).read_text().splitlines()[1:] for field in json.loads(line)}
                               for name in ("results.jsonl", "new.jsonl"))
-    base.check(old_fields <= new_fields, f"results have lost the fields {old_fields - new_fields}")
+    base.check(not (lost := old_fields - new_fields - base.DELETED), f"results have lost the fields {lost}")
 
 
 def main() -> int:
@@ -108,7 +80,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         subprocess.run(["tar", "--zstd", "-xf", HERE / "data/stored.tar.zst"], check=True)
-        for part in (stores, shared_file, python_api, c_api, results, base.offered):
+        for part in (stores, shared_file, c_api, results):
             try:
                 part()
             except Exception as error:  # The other parts still run.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module keep what release 0.4.0 offered?"""
+"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module open all that release 0.4.0 stored?"""
 
 import contextlib
 import hashlib
@@ -17,7 +17,6 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import needletail
@@ -40,13 +39,12 @@ def earlier_check() -> Any:
     module: Any = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     module.HERE = module.base.HERE = HERE
-    module.base.PORTS = {"a": 21320, "b": 21322, "c": 21324, "single": 21326, "replica": 21328, "fresh": 21330}
+    module.base.PORTS = {"a": 21320, "b": 21322, "c": 21324, "single": 21326, "replica": 21328}
     return module
 
 
 earlier = earlier_check()
 base = earlier.base
-earlier_names = earlier.python_names
 
 
 class Replica(base.Server):  # type: ignore[misc, name-defined]
@@ -264,18 +262,6 @@ def copies() -> None:
     base.check(read_trees("new") == {None: {b"a": b"1"}, b"named": {b"b": b"2"}}, "python -m needletail convert: wrong records")
 
 
-def python_names(module: ModuleType) -> Iterator[Line]:
-    """0.3.0's function lists three classes, so it is called again with the other three in their places. CPython's own names are omitted."""
-    yield from earlier_names(module)
-    others = SimpleNamespace(Environment=module.LocalStore, Transaction=module.KeyValue, Cursor=module._Database)
-    yield from (line for line in earlier_names(others) if "." in line["name"] and not re.match(r"KeyValue\.(n_|count|index)", line["name"]))
-
-
-def python_api() -> None:
-    earlier.python_names = python_names
-    earlier.python_api()
-
-
 def websocket(server: Any, path: str, header: str, request: Line) -> Iterator[Any]:
     """Sends a short request. Yields each response, and then the close code."""
     with socket.create_connection(("127.0.0.1", server.port), TIMEOUT) as link, link.makefile("rb") as stream:
@@ -331,7 +317,7 @@ def reports() -> None:
 def matrices() -> None:
     for matrix, old in (("matrix.yaml", "results.jsonl"), ("capacity.yaml", "capacity.jsonl")):
         base.run(f"needletail-bench matrix {matrix} --out new-{old} --dir .")
-        base.check(not (lost := result_fields(old) - result_fields("new-" + old)), f"the results of {matrix} have lost the fields {lost}")
+        base.check(not (lost := result_fields(old) - result_fields("new-" + old) - base.DELETED), f"the results of {matrix} have lost the fields {lost}")
 
 
 def main() -> int:
@@ -341,7 +327,7 @@ def main() -> int:
     for variable in [name for name in os.environ if name.startswith("ETCD")]:
         del os.environ[variable]
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)  # A relative path would not survive the change of directory.
-    for part in (stores, lost_database, replica, turns, engine, copies, python_api, gateway, reports, matrices, base.offered):
+    for part in (stores, lost_database, replica, turns, engine, copies, gateway, reports, matrices):
         # Each part gets the files as 0.4.0 left them.
         with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
             try:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module keep what release 0.5.0 offered?"""
+"""check.py BIN_DIR LIB_DIR: do these programs, this C library and the installed Python module open all that release 0.5.0 stored?"""
 
 import base64
 import contextlib
@@ -238,14 +238,13 @@ def closed_cleanly() -> None:
 
 
 def c_api() -> None:
-    data = HERE / "data"
-    subprocess.run(["cc", "-I", data, data / "program.c", "-L", sys.argv[2], "-l:libneedletail.so.0", "-o", "program"], check=True)
+    source = HERE / "data/program.c"
+    subprocess.run(["cc", "-I", previous.earlier.INCLUDE, source, "-L", sys.argv[2], "-l:libneedletail.so.0", "-o", "program"], check=True)
     done = subprocess.run(["./program", "c.ntdb"], env={"LD_LIBRARY_PATH": sys.argv[2]}, capture_output=True, text=True, timeout=previous.TIMEOUT)
     base.check(done.returncode == 0, f"the C program: status {done.returncode}: {done.stderr}")
 
 
 def python_api() -> None:
-    previous.python_api()
     with needletail.open("new", txn_memory=1 << 20) as env:
         named = env.open_db(b"named")
         with env.begin(write=True) as txn:
@@ -275,7 +274,7 @@ def benchmarks() -> None:
         same(line["arguments"], measurements(new, line["fields"]), line["values"])
         heads = [json.loads(Path(name).read_text().splitlines()[0]) for name in (old, new)]
         base.check(all(heads[0][field] == heads[1].get(field) for field in ("labels", "marks_end")), f"{new}: the first line is {heads[1]}")
-        lost = previous.result_fields(old) - previous.result_fields(new) - {"file_pmd_mapped_bytes"}  # That one depends on the kernel.
+        lost = previous.result_fields(old) - previous.result_fields(new) - base.DELETED - {"file_pmd_mapped_bytes"}  # That one depends on the kernel.
         base.check(not lost, f"{line['arguments']} has lost the fields {lost}")
     base.run("needletail-bench matrix shapes --dry-run")
     base.run("needletail-bench matrix shapes --data-file values.snapshot --dry-run")
@@ -302,7 +301,7 @@ def main() -> int:
     for variable in [name for name in os.environ if name.startswith("ETCD")]:
         del os.environ[variable]
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)  # A relative path would not survive the change of directory.
-    for part in (single, cluster, snapshot, replica, closed_cleanly, c_api, python_api, benchmarks, reports, base.offered):
+    for part in (single, cluster, snapshot, replica, closed_cleanly, c_api, python_api, benchmarks, reports):
         # Each part gets the files as 0.5.0 left them.
         with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
             try:

@@ -1,8 +1,8 @@
 #!/bin/bash
 # Checks that the examples, flags and metrics in the manual of release 0.7.0 work with this checkout:
 #     [PYTHON=...] check-manual.sh BIN_DIR LIB_DIR [BUILD_DIR]
-# PYTHON must be able to import the new wheel. A BUILD_DIR that is kept makes the next Swift build short. ../consumer/run.sh can use
-# the same one, but not concurrently.
+# PYTHON must be able to import the new wheel. A BUILD_DIR that is kept makes the next Swift build short. Tests/Embedding/run.sh can
+# use the same one, but not concurrently.
 set -euo pipefail
 [ $# -ge 2 ] && [ -d "$1" ] && [ -d "$2" ] || { sed -n '2,5s/^# //p' "$0"; exit 2; }
 commit=bee9342abb1f82c176b1e4e4350be95ee5711622
@@ -13,7 +13,8 @@ if ! git -C "$NEEDLETAIL" cat-file -e "$commit^{commit}" 2>/dev/null; then
   echo "$0: commit $commit (release 0.7.0) is not in this clone. If the clone is shallow, run: git fetch --unshallow" >&2
   exit 1
 fi
-. "$NEEDLETAIL/Tests/Released/consumer/common.sh"
+. "$NEEDLETAIL/Tests/Embedding/common.sh"
+deleted=$NEEDLETAIL/Tests/Released/0.7.0/deleted.txt
 
 # The release's own scripts make programs of its pages. They must not bring their own compiler flags, which would rebuild the libraries.
 old=$work/0.7.0
@@ -54,8 +55,19 @@ c_example() (
     [ "$(LD_LIBRARY_PATH=$lib ./program)" = "greeting: hello" ]
 )
 
-# Whether the name $1 is in the file $2, or in the changelog of a later release.
-is_offered() { grep -qE -e "(^|[^a-z0-9_-])$1(\$|[^a-z0-9_-])" "$2" "$work/changes"; }
+# Whether the name $1 is in one of the files that follow.
+has_name() { grep -qE -e "(^|[^a-z0-9_-])$1(\$|[^a-z0-9_-])" "${@:2}"; }
+is_offered() { has_name "$@" || grep -qx -e "$1" "$deleted"; }
+
+# Looks for the flags on the page $1 in the output of the command that follows. The sed script $2 selects the text.
+check_flags() {
+  local flag flags
+  "${@:3}" >"$work/help" 2>&1
+  flags=$(sed -n "$2" "$old/docs/$1" | grep -oP '(?<![\w#-])--[a-z][a-z0-9-]*' | sort -u)
+  for flag in $flags; do check "$1: the flag $flag is gone" is_offered "$flag" "$work/help"; done
+}
+
+file_commands_help() { "$bin/needletail" db --help && "$bin/needletail" wal --help; }
 
 swift_page() (mkdir "$work/$1" && cd "$work/$1" && "$programs/$1")
 
@@ -65,15 +77,18 @@ for example in "$work"/python/example*.py; do check "python.md, ${example##*/}" 
 extract c docs/develop/c.md "$work/example%02d.c"
 check c.md c_example
 
-sed '/^## 0\.7\.0/,$d' "$NEEDLETAIL/CHANGELOG.md" >"$work/changes"
-"$bin/needletail" --help >"$work/help" 2>&1
-for flag in $(sed -n 's/^- `\(--[a-z0-9-]*\)`.*/\1/p' "$old/docs/reference/server-flags.md"); do
-  check "the flag $flag is gone" is_offered "$flag" "$work/help"
+check_flags reference/server-flags.md 's/^- `\(--[a-z0-9-]*\)`.*/\1/p' "$bin/needletail" --help
+check_flags reference/db-commands.md p file_commands_help
+check_flags reference/needletailctl.md p "$bin/needletailctl" completion bash
+for page in measure/benchmarks.md reference/matrix.md; do
+  check_flags "$page" p "$bin/needletail-bench" --generate-completion-script bash
 done
 # A single server has only some of the metrics. MetricsTests compares the current page with the code.
 for metric in $(sed -n 's/^| `\([a-z0-9_]*\)` | .*/\1/p' "$old/docs/reference/metrics.md"); do
   check "the metric $metric is gone" is_offered "$metric" "$NEEDLETAIL/docs/reference/metrics.md"
 done
+sed '/^## 0\.7\.0/,$d' "$NEEDLETAIL/CHANGELOG.md" >"$work/changes"
+for name in $(grep -E '^(--|needletail_)' "$deleted"); do check "the changelog lacks $name" has_name "$name" "$work/changes"; done
 
 prepare_package "${3:-$work}"
 lay_out "$package"

@@ -83,7 +83,7 @@ def aged() -> None:
 def first_engine_file() -> None:
     """The file of 0.1.0, for a reader, a writer and a reader again. `check-data.sh` has no library to compare it with."""
     earlier.output("zstd", "-dq", HERE.parent / "data/engine.db.zst", "-o", "engine.db")
-    trees: dict[str, Records] = {}
+    trees: dict[str, Records] = {"empty": {}}
     for line in map(json.loads, (HERE.parent / "data/engine.jsonl").read_text().splitlines()):
         if "key" in line:
             trees.setdefault(line["tree"], {})[base64.b64decode(line["key"])] = base64.b64decode(line["value"]) * line["times"]
@@ -92,6 +92,11 @@ def first_engine_file() -> None:
             for name, wanted in trees.items():
                 with env.begin(db=env.open_db(name.encode(), create=False)) as txn:
                     base.check(list(txn.cursor()) == sorted(wanted.items()), f"engine.db: wrong records in {name}")
+            if not readonly:
+                with env.begin(write=True, db=env.open_db(b"empty")) as txn:
+                    txn.put(b"new", b"1")
+                trees["empty"][b"new"] = b"1"
+        base.run("needletail db check engine.db")
 
 
 def integer_pairs(code: str) -> list[tuple[bytes, bytes]]:

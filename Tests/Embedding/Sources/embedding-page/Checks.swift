@@ -1,1 +1,1 @@
-../../../Released/consumer/Sources/consumer/Checks.swift
+../embedding/Checks.swift
