@@ -55,6 +55,8 @@ FOREIGN_FLAGS = {
     "--stdio",  # perf report
     "--simplified",  # swift demangle
 }
+# Flags and metrics that no longer exist, which the changelog may still name.
+REMOVED = {"--ask", "--json", "--experimental-lease-reads", "--store-format", "needletail_mvcc_store_format"}
 # Top-level directories whose files the manual may name.
 SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "python", "docs", ".ci"]
 # Phrases that the manual and the help must not use, with the standard term for each.
@@ -251,8 +253,10 @@ def flags_in(text):
     return set(re.findall(r"(?<![\w-])--[a-z][a-z0-9-]*", text))
 
 
-def exists(name, known):
+def exists(name, known, page):
     """A name that ends in a separator, as in `--peer-*` or `etcd_disk_*`, is a prefix."""
+    if name in REMOVED and page == "CHANGELOG.md":
+        return True
     return any(other.startswith(name) for other in known) if name[-1] in "-_" else name in known
 
 
@@ -265,7 +269,7 @@ def check_flags(report, helps, files):
         words = set(re.findall(r"[\w./-]+", text))
         scripts = [path for path in files if path in words or (path.endswith(".py") and os.path.basename(path) in words)]
         allowed = known.union(*(flags_in(read(path)) for path in scripts if read(path).startswith(("#!", '"""'))))
-        return [flag for flag in flags_in(text) if not exists(flag, allowed)]
+        return [flag for flag in flags_in(text) if not exists(flag, allowed, page)]
 
     check_pages(report, "flags exist", unknown)
 
@@ -304,7 +308,7 @@ def check_metrics(report, programs, folder):
         return re.findall(r"(?<![\w./-])(?:etcd|needletail|grpc_server|process)_[a-z0-9_]+", read(page))
 
     report.check(len(named("docs/operate/monitoring.md")) > 5, "metric names are recognized in the pages")
-    check_pages(report, "metrics exist", lambda page: [name for name in named(page) if not exists(name, known)])
+    check_pages(report, "metrics exist", lambda page: [name for name in named(page) if not exists(name, known, page)])
 
 
 def anchors(page):
@@ -347,7 +351,8 @@ def check_source_paths(report, files):
     """A path may be relative to any directory, as in `Replica/Log/`. It may contain * and NAME."""
     paths = {"/" + path for path in files + os.listdir(ROOT)}
     paths |= {path[:at] for path in paths for at, character in enumerate(path) if character == "/"}
-    modules = [part for path in files if path.startswith("Sources/") for part in path.split("/")[1:3]]
+    # Not the folders of the binaries, because `needletail/1` is a protocol's name.
+    modules = [part for path in files if path.startswith("Sources/") for part in path.split("/")[1:3] if part[0].isupper()]
 
     def missing(page):
         for word in " ".join(code_spans(page) + blocks(page, "console")).split():
