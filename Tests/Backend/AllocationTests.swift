@@ -57,7 +57,9 @@ struct AllocationTests {
   private func failing(allocation: Int, _ body: () throws -> Void) throws -> DatabaseError? {
     Allocation.failsAfter.store(allocation, ordering: .relaxed)
     defer { Allocation.failsAfter.store(0, ordering: .relaxed) }
-    do { try body() } catch let error as DatabaseError where error.isOutOfMemory { return error }
+    do { try body() } catch DatabaseError.outOfMemory(let bytes, let limit) {
+      return .outOfMemory(bytes: bytes, limit: limit)
+    }
     #expect(Allocation.failsAfter.load(ordering: .relaxed) > 0, "allocation \(allocation) failed without an error")
     return nil
   }
@@ -111,7 +113,7 @@ struct AllocationTests {
       let tree = try update.tree("t")
       try update.put("key", "old", in: tree)
       let error = try failing(allocation: 1) { try update.put("key", String(repeating: "v", count: 9000), in: tree) }
-      guard case .io(_, ENOMEM, _) = error else { throw Difference("\(String(describing: error))") }
+      guard case .outOfMemory = error else { throw Difference("\(String(describing: error))") }
       #expect(try update.get("key", in: tree) == Array("old".utf8))
     }
     #expect(try database.read { try $0.tree("t").count } == 1)

@@ -69,9 +69,9 @@ struct ClosingTests {
     let path = directory.file("db")
     let database = try Database.open(path)
     try database.update(.published) { update in
-      #expect(throws: DatabaseError.inUse(path: path)) { try database.update(.published) { _ in } }
-      #expect(throws: DatabaseError.inUse(path: path)) { try database.shrink() }
-      #expect(throws: DatabaseError.inUse(path: path)) { _ = try database.check() }
+      #expect(throws: DatabaseError.insideUpdate) { try database.update(.published) { _ in } }
+      #expect(throws: DatabaseError.insideUpdate) { try database.shrink() }
+      #expect(throws: DatabaseError.insideUpdate) { _ = try database.check() }
       try update.put(Self.bytes("k").span.bytes, Self.bytes("v").span.bytes, in: update.tree("t"))
     }
     #expect(try count(database) == 1)
@@ -181,9 +181,9 @@ struct ClosingTests {
     let child = forkProcess()
     if child == 0 {
       var rejections: Int32 = 0
-      do { try put(database, "b") } catch DatabaseError.inUse { rejections += 1 } catch {}
-      do { _ = try Self.count(&reader) } catch DatabaseError.inUse { rejections += 1 } catch {}
-      do { try database.sync() } catch DatabaseError.inUse { rejections += 1 } catch {}
+      do { try put(database, "b") } catch DatabaseError.forked { rejections += 1 } catch {}
+      do { _ = try Self.count(&reader) } catch DatabaseError.forked { rejections += 1 } catch {}
+      do { try database.sync() } catch DatabaseError.forked { rejections += 1 } catch {}
       database.close()
       _exit(rejections)
     }
@@ -208,7 +208,7 @@ struct ClosingTests {
         let key = Array((child == 0 ? "child" : "parent").utf8)
         try update.put(key.span.bytes, value.span.bytes, in: update.tree("t"))
       }
-    } catch DatabaseError.inUse where child == 0 {
+    } catch DatabaseError.forked where child == 0 {
       _ = database.readersHoldingBack
       database.close()
       _exit(7)

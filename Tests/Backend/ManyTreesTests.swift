@@ -93,7 +93,7 @@ struct ManyTreesTests {
               let result = try update.renameTree(name, to: newName)
               #expect(result == existed)
             }
-            #expect(rejected == (existed && model[newName] != nil ? .treeName(newName) : nil))
+            #expect(rejected == (existed && model[newName] != nil ? .treeExists(newName) : nil))
             guard existed, rejected == nil else { continue }
             model[newName] = model.removeValue(forKey: name)
             if random.chance(50) { known[newName] = try update.tree(newName) }

@@ -85,12 +85,14 @@ struct RenameTests {
     try database.update(.published) { update in
       for name in ["a", "b", long] { try update.put([1], Array(name.utf8), in: update.tree(name)) }
       for taken in ["a", "b", long, ""] {
-        #expect(throws: DatabaseError.treeName(taken)) { try update.renameTree("a", to: taken) }
+        #expect(throws: taken.isEmpty ? DatabaseError.treeName("") : .treeExists(taken)) {
+          try update.renameTree("a", to: taken)
+        }
       }
       #expect(try update.renameTree("missing", to: "b") == false)
     }
     #expect(try database.read { try contents($0) }.allSatisfy { $1 == [[1] + $0.utf8] })
-    #expect(DatabaseError.treeName("b").description.contains("\"b\" exists"))
+    #expect(DatabaseError.treeExists("b").description.contains("\"b\" exists"))
   }
 
   /// The meta page accepts no two names that Unicode equates.

@@ -109,7 +109,7 @@ struct SyncIntervalTests {
     let database = try Database(store: store, path: "interval", options: hourly(nil))
     let (_, commit) = try database.publishUpdate(.durable) { try $0.put("first", "value", in: $0.tree("t")) }
     store.withDisk { $0.isFull = true }
-    #expect(throws: DatabaseError.io(operation: "sync", errno: ENOSPC, offset: 0)) { try database.complete(commit) }
+    #expect(throws: DatabaseError.noSpaceToSync) { try database.complete(commit) }
     store.withDisk { $0.isFull = false }
     try database.sync()
     #expect(try survivors(store) == 1)

@@ -11,11 +11,6 @@ package struct PageSpan: Sendable {
   package let count: Int
 }
 
-extension DatabaseError {
-  /// Only a guarded view throws it.
-  package static var notInMemory: DatabaseError { .io(operation: "mincore", errno: 0, offset: 0) }
-}
-
 /// One thread uses it.
 package final class ResidencyGuard {
   private let cache: PageCache

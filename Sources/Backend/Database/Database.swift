@@ -145,18 +145,19 @@ public final class Database: @unchecked Sendable {
     }
   }
 
-  /// Throws `inUse` inside an update, which would wait for itself, and in a forked child.
+  /// Throws `insideUpdate` or `forked`.
   package func checkOutsideUpdate() throws(DatabaseError) {
-    guard home.isHere, !role.isMine else { throw .inUse(path: path) }
+    try checkHome()
+    guard !role.isMine else { throw .insideUpdate }
   }
 
   func checkHome() throws(DatabaseError) {
-    guard home.isHere else { throw .inUse(path: path) }
+    guard home.isHere else { throw .forked }
   }
 
   // MARK: Reading
 
-  /// Takes a reader slot. Throws `readersFull`, `noSpace`, `closed`, or `inUse` in a forked child.
+  /// Takes a reader slot. Throws `readersFull`, `noSpace`, `closed`, or `forked`.
   package func makeReader(checks: LeafChecks = .entries) throws(DatabaseError) -> ReaderHandle {
     guard !readers.isClosing else { throw .closed }
     try checkHome()

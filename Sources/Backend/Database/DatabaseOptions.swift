@@ -14,14 +14,14 @@ public struct DatabaseOptions: Sendable {
   public var create = true
   /// The file is known to hold a database. A missing or empty file is then an error, and is not created.
   package var mustExist = false
-  /// Opens the file without ever writing to it, not even for crash recovery. `update` and `sync` throw `latched`.
+  /// Opens the file without ever writing to it, not even for crash recovery. `update` and `sync` throw `readOnly`.
   /// Several processes can open a file read-only at once. They exclude writers, unless the file is `shared`.
   public var readOnly = false
   /// Whether other processes on this host may read the file while one process writes it.
   ///
   /// The writer must set this option. A `readOnly` open joins a file that is already shared even without the option. If
   /// a `readOnly` open sets it, a writer can also start later. The processes coordinate through a second file, whose
-  /// name ends in `-shm`. On a network file system, opening throws `io` with `ENOTSUP`.
+  /// name ends in `-shm`. On a network file system, opening throws `sharingUnsupported`.
   public var shared = false
   /// A reader that cannot use the `-shm` file fails, instead of opening the file unshared and excluding writers.
   package var mustParticipate = false
@@ -43,7 +43,7 @@ public struct DatabaseOptions: Sendable {
   ///
   /// The default is one second. With nil, a sole writer's published updates become durable only at a `sync`, a durable
   /// update or `close`. A writer that takes turns never waits for more than a second. If the interval is not positive,
-  /// opening throws `io` with `EINVAL`.
+  /// opening throws `invalidSyncInterval`.
   public var syncInterval: Duration? = .seconds(1)
   /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it.
   public var verifiesReads = true
@@ -71,10 +71,10 @@ public struct DatabaseOptions: Sendable {
   package var usesRecordHints = true
 
   /// Called with the error when closing or releasing the database fails to make the last updates durable. Those updates
-  /// are lost. Also called with `inUse` when `close` is called inside an update, which leaves the database open. The
+  /// are lost. Also called with `insideUpdate` when `close` is called inside an update, which leaves the database open. The
   /// default prints to standard error.
   public var closeFailed: @Sendable (DatabaseError) -> Void = { error in
-    let what = if case .inUse = error { "still open" } else { "updates since the last sync are lost" }
+    let what = error == .insideUpdate ? "still open" : "updates since the last sync are lost"
     printWarning("\(what): \(error)")
   }
   /// Called if a shared read-only open cannot use the `-shm` file, and so excludes writers. Also called, once, if the path

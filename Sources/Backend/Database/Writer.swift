@@ -33,7 +33,7 @@ extension Database {
     /// The checkpoint that was found on opening, until `settle` has made it safe to write.
     var unsettled: Meta?
     /// Why writes are rejected, if they are.
-    var latch: String?
+    var latch: DatabaseError?
     var isClosed = false
     /// The last transaction whose snapshot refers to a previous mapping of the file.
     var lastWithOldMapping: UInt64 = 0
@@ -49,10 +49,10 @@ extension Database {
 
     @inline(__always) mutating func checkWritable() throws(DatabaseError) {
       if isClosed { throw .closed }
-      if let cause = latch { throw .latched(cause: cause) }
+      if let latch { throw latch }
     }
 
     /// Rejects all further writes. After an I/O error the disk's state is unknown until the file is reopened.
-    mutating func fail(_ error: DatabaseError) { latch = latch ?? error.description }
+    mutating func fail(_ error: DatabaseError) { latch = latch ?? .latched(cause: error.description) }
   }
 }

@@ -293,7 +293,7 @@ struct TreeChecker {
 extension Database {
   /// Reads and verifies every page of the newest published state. Writers are blocked until the check finishes.
   ///
-  /// Corruption is listed in the report. Throws `closed`, or `inUse` inside an update.
+  /// Corruption is listed in the report. Throws `closed`, or `insideUpdate`.
   ///
   /// A reader of a shared database checks the trees of one snapshot. It does not block the writer, and cannot check or
   /// count free pages.

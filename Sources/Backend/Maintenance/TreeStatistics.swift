@@ -35,7 +35,7 @@ extension Database {
   /// reads every leaf and branch page.
   ///
   /// Trees beyond the first 48 share pages. A shared page counts towards the tree that owns its first entry, and pages
-  /// that hold tree names count towards the first of these trees. Throws `corrupt`, `readersFull`, `closed` or `inUse`.
+  /// that hold tree names count towards the first of these trees. Throws `corrupt`, `readersFull`, `closed` or `forked`.
   public func treeStatistics() throws(DatabaseError) -> [TreeStatistics] {
     try withPin(Self.treeStatistics(of:))
   }

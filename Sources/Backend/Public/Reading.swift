@@ -142,11 +142,11 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   /// Returns the tree with the given name, without locking or allocating. O(1) for the first 48 trees, O(log n) for the
   /// others.
   ///
-  /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `inUse` in a forked child.
-  /// Throws `io` with `ESTALE` if another file has replaced the database: close it, and open it again.
+  /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `forked`.
+  /// Throws `replaced` if another file has replaced the database: close it, and open it again.
   @_lifetime(borrow self)
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
-    guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
+    guard place.pointee.home.isHere else { throw .forked }
     if let known = place.pointee.known.view(name, in: snapshot) {
       return _overrideLifetime(Tree(view: known, keyPool: place.pointee.keyPool), borrowing: self)
     }
@@ -222,7 +222,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   }
 
   @inline(__always) private func view() throws(DatabaseError) -> SnapshotView {
-    guard place.pointee.home.isHere else { throw .inUse(path: place.pointee.database.path) }
+    guard place.pointee.home.isHere else { throw .forked }
     return place.pointee.handle.view(of: snapshot)
   }
 }
@@ -406,8 +406,7 @@ extension Database {
   /// Runs `body` in a read transaction on the newest published state and returns its result.
   ///
   /// Any number of threads and tasks may call this at once, and calls may nest. The database keeps readers for each
-  /// calling thread, so further calls take no lock and allocate nothing. Throws `readersFull`, `closed`, or `inUse` in a
-  /// forked child, and rethrows errors from `body`.
+  /// calling thread, so further calls take no lock and allocate nothing. Throws `readersFull`, `closed`, or `forked`, and rethrows errors from `body`.
   public func read<Answer>(_ body: (borrowing ReadTransaction) throws -> Answer) throws -> Answer {
     let place = try (readerPool.takeReserved() ?? takeOtherReader()).assumingMemoryBound(to: ReaderState.self)
     defer { withExtendedLifetime(self) { _ = place.pointee.pooled?.end() } }

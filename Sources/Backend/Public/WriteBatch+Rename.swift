@@ -6,7 +6,7 @@ extension WriteBatch {
     try beginEdit()
     guard isTreeName(newName) else { throw .treeName(newName) }
     guard let place = try place(named: name) else { return false }
-    guard try self.place(named: newName) == nil else { throw .treeName(newName) }
+    guard try self.place(named: newName) == nil else { throw .treeExists(newName) }
     try recordKeyType(in: place)
     let record = try keyTypeRecord(of: name)
     keyTypes.forget(place)

@@ -17,7 +17,7 @@ public enum Durability: Sendable {
 /// A large update writes its changes to free pages of the file between edits, which bounds its memory. If that write
 /// fails, the edit throws `noSpace` or `io`, and the update is rolled back even if the closure catches the error.
 ///
-/// A call that lacks memory throws `io` with `ENOMEM`. If a key or a value did not fit, the update can continue. If its
+/// A call that lacks memory throws `outOfMemory`. If a key or a value did not fit, the update can continue. If its
 /// pages did not fit, it is rolled back in the same way.
 public struct Update: ~Copyable, ~Escapable {
   let batch: WriteBatch
@@ -49,7 +49,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// Unicode spelling of such a tree's name. That copies them, and if it fails, the update is rolled back. Snapshots that
   /// began earlier still see the old name. A `TreeName` stands for its name, so it does not follow the entries.
   ///
-  /// Throws `treeName` if a tree named `newName` exists, or unless that name has 1 to 32,768 bytes.
+  /// Throws `treeExists` if a tree named `newName` exists, and `treeName` unless that name has 1 to 32,768 bytes.
   @discardableResult
   public func renameTree(_ name: String, to newName: String) throws(DatabaseError) -> Bool {
     try batch.renameTree(name, to: newName)
@@ -234,8 +234,7 @@ extension Database {
   /// syncs, so `body` may see an update that is still waiting for its own.
   ///
   /// Rethrows errors from `body`. Also throws `noSpace` (the update is rolled back), `io` (it may or may not be saved),
-  /// `latched`, `closed`, and `inUse` inside another update on the same thread or in a forked child. Throws `io` with
-  /// `ESTALE` if the file has been moved, replaced or deleted.
+  /// `noSpaceToSync`, `replaced`, `readOnly`, `latched`, `closed`, `insideUpdate` or `forked`.
   public func update<R>(_ durability: Durability = .durable, _ body: (borrowing Update) throws -> R) throws -> R {
     let (result, commit) = try publishUpdate(durability, body)
     try complete(commit)
@@ -259,7 +258,7 @@ extension Database {
   /// turns, it includes the updates of other processes. It does not wait for an open update, and may be called inside
   /// one.
   ///
-  /// Throws `io`, `noSpace`, `latched`, `closed`, or `inUse` in a forked child.
+  /// Throws `io`, `noSpace`, `latched`, `closed`, or `forked`.
   public func sync() throws(DatabaseError) {
     try checkpoint()
     try pathWatch?.checkNameAfterSync()

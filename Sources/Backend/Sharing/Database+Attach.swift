@@ -22,7 +22,7 @@ extension Database {
       if options.mustParticipate { throw error }
       switch error {
       case .io(_, EACCES, _), .io(_, EPERM, _), .io(_, EROFS, _), .noSpace: break
-      case .io(_, ENOTSUP, _) where requested == .reader: break
+      case .sharingUnsupported where requested == .reader: break
       default: throw error
       }
       // This reader cannot pin through PATH-shm, so open the file unshared, which excludes writers. That is necessary
@@ -95,7 +95,7 @@ extension Database {
     // allows for a corrupt newest meta page, which loses at most one range of transactions.
     guard opened.meta.storeID == memory[.storeID].relaxed,
       exported.transaction < opened.meta.transaction + 2 * transactionsPerOpen
-    else { throw .sharing(path, ESTALE) }
+    else { throw .overwritten(path: path) }
     return opened
   }
 

@@ -123,7 +123,7 @@ extension Database {
     do throws(DatabaseError) {
       if writer.isClosed { throw .closed }
       // Locking byte 0 fails if an immutable open, or a writer that does not take turns, holds it.
-      do { try Participant.lockWriter(on: participant.databaseLock) } catch { throw DatabaseError(error, path: path) }
+      do { try participant.databaseLock.lock(byte: 0, .exclusive) } catch { throw DatabaseError(error, path: path) }
       let left = writer.turn.left.take()
       let resumes = left != nil && (left == marks(turns) || mutant(.turnAlwaysResumed))
       memory[.turnsTaken].pointee.wrappingAdd(1, ordering: .sequentiallyConsistent)
@@ -225,7 +225,7 @@ extension Database {
   private func unlockTurn(_ turns: WriterTurns) {
     // Release the `flock` that the check for programs of earlier releases has taken again. See `Database+Format`.
     if turns.participant.memory[.releasesFlock].relaxed != 0 { turns.participant.databaseLock.releaseFlock() }
-    turns.participant.unlockWriter()
+    turns.participant.databaseLock.unlock(byte: 0)
     turns.lock.release()
   }
 
@@ -238,10 +238,10 @@ extension Database {
   /// Makes the updates of other processes durable, which this process can see as well as its own.
   func syncOtherWriters(upTo newest: UInt64 = .max, until end_ns: UInt64 = .max) throws(DatabaseError) {
     guard let turns, !mutant(.otherWritersNotSynced) else { return }
-    try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, taking: turns.taking, path: path)
+    try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, path: path)
   }
 
-  /// As `sync`, but throws `io` with `ETIMEDOUT` after waiting for another process for `patience_ns`.
+  /// As `sync`, but throws `timedOut` after waiting for another process for `patience_ns`.
   ///
   /// The first attempt passes 0 as `newest`, and receives the transaction to wait for. Later attempts keep that goal,
   /// because they might never catch up with a busy writer whose syncs take longer than `patience_ns`.

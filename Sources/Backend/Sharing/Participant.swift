@@ -6,7 +6,6 @@
 //   database, flock, shared       every participant: excludes writers that know nothing of sharing
 //   database, byte 0, exclusive   the writer; read-only opens that do not participate hold it shared
 //   database, byte 1 + nonce      every participant, shared: shows that PATH-shm is in use, and which one
-//   database, byte 1 + 2^62       the writer, unless it is of release 0.3.0 (`Participant+Blocks`)
 //   PATH-shm, byte 0              the attach lock: a process that joins, or that needs the `flock` exclusively
 //   PATH-shm, two bytes at 2^20   the turn of writers that take turns, and its gate (`TurnLock`)
 //   PATH-shm, byte 1 + block      the reader process that owns the block, or the writer while it clears the block
@@ -46,7 +45,7 @@ final class Participant: @unchecked Sendable {
   ) throws(DatabaseError) -> Participant? {
     var status = stat()
     guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { throw .notADatabase(path: path) }
-    guard nt_is_on_network(descriptor) == 0 else { throw .sharing(path, ENOTSUP) }
+    guard nt_is_on_network(descriptor) == 0 else { throw .sharingUnsupported(path: path) }
     // A reader waits briefly while the file is empty, because the writer that created it is about to take the attach
     // lock.
     for _ in 0..<flockPatience_ms where !mayFormat && nt_file_size(descriptor) == 0 { usleep(1_000) }
@@ -83,7 +82,7 @@ final class Participant: @unchecked Sendable {
     // Other participants hold the `flock`, so waiting for it is useless then.
     let patience_ms = lock.hasParticipants ? 0 : Self.flockPatience_ms
     do throws(FileLock.Failure) {
-      if isWriter { try Self.lockWriter(on: lock) }
+      if isWriter { try lock.lock(byte: 0, .exclusive) }
       isExclusive = isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
       if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
     } catch {

@@ -3,7 +3,7 @@
 
 import Glibc
 
-/// Five words of shared memory: the PID, the inode of the PID namespace, the 16 bytes of the command name, and a stamp.
+/// Four words of shared memory: the PID, the inode of the PID namespace, and the 16 bytes of the command name.
 struct ProcessRecord {
   let words: SharedWord
 
@@ -11,11 +11,6 @@ struct ProcessRecord {
 
   /// False if `pid` belongs to another PID namespace than the caller's.
   var isLocal: Bool { (words + 1).relaxed == Self.namespace }
-
-  /// Release 0.3.0 writes no stamp. A blank record matches its stamp.
-  var isOfEarlierRelease: Bool { (words + 4).relaxed != stamp }
-
-  private var stamp: UInt64 { words.relaxed ^ (words + 1).relaxed << 32 }
 
   /// Bytes that are not printable ASCII are shown as question marks.
   var command: String {
@@ -35,7 +30,6 @@ struct ProcessRecord {
     for (i, word) in [UInt64(getpid()), Self.namespace, command.x, command.y].enumerated() {
       (words + i).relaxed = word
     }
-    (words + 4).relaxed = stamp
   }
 
   private static var namespace: UInt64 {

@@ -29,7 +29,7 @@ extension SharedFile {
       }
       offset += written
     }
-    // Release 0.3.0 joins only a file that has the whole length.
+    // Discard the old contents, and give the file the length that a participant requires.
     for size in [Self.initialBytes, SharedMemory.byteCount] where ftruncate(descriptor, off_t(size)) != 0 {
       throw failure("truncate", errno, bytes: size)
     }
@@ -39,7 +39,7 @@ extension SharedFile {
   func allocate(_ count: Int, of memory: SharedMemory) throws(DatabaseError) {
     let recorded = Int(clamping: memory[.allocatedBytes].pointee.load(ordering: .acquiring))
     // Skip the part that is already allocated, because XFS and btrfs can report a full disk even for it.
-    let start = min(recorded == 0 ? SharedMemory.byteCount : recorded, max(0, lock.fileSize))
+    let start = min(recorded, max(0, lock.fileSize))
     guard start < count else { return }
     let end = 1 << (Int.bitWidth - (count - 1).leadingZeroBitCount)
     let code = lock.allocate(start..<end)

@@ -62,7 +62,7 @@ struct SharedFile {
     do throws(FileLock.Failure) { try lock.lock(byte: 0, .exclusive, patience_ms: patience_ms) } catch {
       lock.release()
       guard case .busy = error else { throw DatabaseError(error, path: path) }
-      throw .sharing(path, EAGAIN)
+      throw .openTimedOut(path: path)
     }
   }
 
@@ -164,7 +164,8 @@ struct SharedFile {
   /// The file was last used for another database, or under another device number. Replaces it, or leaves it for reuse.
   private mutating func takeOver(_ header: (SharedMemory.Word) -> UInt64, database: stat) throws(DatabaseError) {
     let isKnown = SharedMemory.knows(layout: header(.layout))
-    let isReusable = isKnown && isVacant(hasSameInode: header(.inode) == UInt64(database.st_ino))
+    // Every participant holds a lock on the file.
+    let isReusable = isKnown && !lock.isLocked(1..<1 << 62)
     // Only root and the database's owner replace a reusable file. Another user's file might not be writable for the
     // writer.
     if isReusable, geteuid() != 0, geteuid() != database.st_uid { return }
@@ -172,18 +173,6 @@ struct SharedFile {
     do { try replace(database: database) } catch {
       guard isReusable else { throw error }
     }
-  }
-
-  /// Whether no participant of another database has the file mapped. All of them hold a lock on it, except writers of
-  /// release 0.3.0. Those could only be using a database with another inode.
-  private func isVacant(hasSameInode: Bool) -> Bool {
-    guard !lock.isLocked(1..<1 << 62) else { return false }
-    var header = lock.read(count: 4096)
-    return hasSameInode
-      || header.withUnsafeMutableBytes { bytes in
-        guard bytes.count == 4096, let address = bytes.baseAddress else { return false }
-        return !SharedMemory(address: address).writerProcess.isOfEarlierRelease
-      }
   }
 
   /// Gives the file the database's owner and permissions. It keeps the write permission of the `old` file for users who

@@ -35,7 +35,7 @@ struct SharedMemory: @unchecked Sendable {
   /// The raw values are word offsets. `magic` and `layout` keep their places in every layout.
   enum Word: Int {
     case magic, layout, storeID, device, inode, nonce, pageSize
-    /// The length of the file's allocated prefix (`SharedFile+Space`). Release 0.3.0 allocates all and leaves this 0.
+    /// The length of the file's allocated prefix (`SharedFile+Space`).
     case allocatedBytes
     /// The exported transaction, shifted left by one, and the index of its descriptor. Every pin loads it.
     case current = 16
@@ -45,13 +45,13 @@ struct SharedMemory: @unchecked Sendable {
     case releasesFlock
     /// The status of a read replica (`SharedStatus`). Both are 0 for any other writer.
     case available, confirmedAt
-    /// The writer's `HugePages.Setting`. Releases up to 0.4.0 ignore it.
+    /// The writer's `HugePages.Setting`.
     case hugePages
     /// Snapshots older than this transaction use no page from `protectedLimit` on (`Database+Export`).
     case protectedBefore = 48
     case protectedLimit, livePages, pendingPages
-    /// The newest durable transaction. It is current only while `syncingTurn` equals `turnsTaken`, because release 0.4.0
-    /// sets neither (`TurnLock`).
+    /// The newest durable transaction. It is current only while `syncingTurn` equals `turnsTaken`, because a new
+    /// holder counts its turn before it knows that transaction (`TurnLock`).
     case synced, syncingTurn
     /// Counts the turns of writers (`Database+Turns`).
     case turnsTaken = 56

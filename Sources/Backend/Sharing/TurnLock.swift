@@ -36,7 +36,7 @@ struct TurnLock: Sendable {
 
   var isWanted: Bool { memory[.turnWanted].relaxed != 0 }
 
-  /// Waits until the monotonic time `end_ns` at most. Throws `turnTimedOut` then, and `inUse` if the wait could never end.
+  /// Waits until the monotonic time `end_ns` at most. Throws `timedOut` then, and `insideUpdate` if the wait could never end.
   func acquire(until end_ns: UInt64, path: String, mayOvertake: Bool = false) throws(DatabaseError) {
     if memory[.turnWanted].relaxed <= (mayOvertake ? Self.wanted : 0), try take(Self.turnByte, path) { return }
     var gateSince_ns: UInt64?
@@ -50,9 +50,9 @@ struct TurnLock: Sendable {
         if memory[.turnWanted].pointee.exchange(urgency, ordering: .sequentiallyConsistent) == 0 { wakeHolder() }
         if try take(Self.turnByte, path) { return }
       }
-      guard memory[.turnThread].relaxed != thisThread || !isTaken else { throw .inUse(path: path) }
+      guard memory[.turnThread].relaxed != thisThread || !isTaken else { throw .insideUpdate }
       let begun_ns = monotonicNanoseconds()
-      guard begun_ns < end_ns else { throw .turnTimedOut }
+      guard begun_ns < end_ns else { throw .timedOut }
       sleep(on: hasGate ? .turnEndings : .gateOpenings, while: hasGate ? seen.turn : seen.gate, Self.look_ns)
       let isGateStuck = !hasGate && monotonicNanoseconds() - begun_ns >= Self.look_ns
       if isGateStuck, try take(Self.turnByte, path) { return memory[.turnWanted].relaxed = 0 }
@@ -97,9 +97,8 @@ struct TurnLock: Sendable {
   var exportedTransaction: UInt64 { memory[.current].pointee.load(ordering: .acquiring) >> 1 }
 
   /// Returns when the updates that another process has exported so far, up to the transaction `newest`, are durable, or
-  /// that process has died. Throws `io` if it has failed to save them, and with `ETIMEDOUT` after the monotonic time
-  /// `end_ns`. `taking` must be held to take the turn.
-  func awaitHoldersSync(upTo newest: UInt64, until end_ns: UInt64, taking: Lock, path: String) throws(DatabaseError) {
+  /// that process has died. Throws `io` if it has failed to save them, and `timedOut` after the monotonic time `end_ns`.
+  func awaitHoldersSync(upTo newest: UInt64, until end_ns: UInt64, path: String) throws(DatabaseError) {
     let wanted = min(newest, exportedTransaction)
     let turn = memory[.turnsTaken].relaxed
     while true {
@@ -111,29 +110,10 @@ struct TurnLock: Sendable {
         throw .io(operation: "another process's sync of \(path)", errno: EIO, offset: 0)
       }
       if !isPending || (reportsSyncs && synced >= wanted) { return }
-      guard monotonicNanoseconds() < end_ns else {
-        throw .io(operation: "waiting for another process's sync", errno: ETIMEDOUT, offset: 0)
-      }
-      if !reportsSyncs, taking.lock(within_s: 0) {
-        defer { taking.unlock() }
-        try requestEndOfTurn(path: path)
-      } else {
-        wakeHolder()
-        sleep(on: .synced, while: synced, Self.look_ns)
-      }
+      guard monotonicNanoseconds() < end_ns else { throw .timedOut }
+      wakeHolder()
+      sleep(on: .synced, while: synced, Self.look_ns)
     }
-  }
-
-  /// A holder of release 0.4.0 shows that it has synced only by ending its turn. The wait is short, because a third
-  /// process may take the next turn and keep it.
-  private func requestEndOfTurn(path: String) throws(DatabaseError) {
-    // Another thread may have taken the turn for this process, and `release` would end it.
-    guard isTaken else { return }
-    do { try acquire(until: monotonicNanoseconds() + 100_000_000, path: path) } catch {
-      if error == .turnTimedOut { return }
-      throw error
-    }
-    release()
   }
 
   // MARK: Locks and words

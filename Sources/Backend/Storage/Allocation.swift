@@ -96,8 +96,8 @@ package enum Allocation {
   @inline(never) private static func failure(_ bytes: Int) -> DatabaseError {
     // The allocator asks the kernel for a little more than its caller needs.
     if FileMapping.addressSpaceLimit != nil, !canMap(bytes + smallAllocations, PROT_NONE) {
-      return .outOfMemory(bytes, limit: "`ulimit -v`")
+      return .outOfMemory(bytes: bytes, limit: "`ulimit -v`")
     }
-    return .outOfMemory(bytes, limit: MemoryLimit.data == nil ? "the system's memory" : "`ulimit -d`")
+    return .outOfMemory(bytes: bytes, limit: MemoryLimit.data == nil ? "the system's memory" : "`ulimit -d`")
   }
 }

@@ -43,15 +43,14 @@ struct Meta: Equatable {
   var version = FormatVersion.first
   var isShared = false
   var heldForEarlierReleases: UInt64?
-  /// No transaction after this one has written a page or been visible, so the next numbers are unused. Releases before
-  /// 0.5.0 ignore the mark, and clear it before they write.
+  /// No transaction after this one has written a page or been visible, so the next numbers are unused.
   var isClosedCleanly = false
   var checkpoint: UInt64
   var transaction: UInt64
   var pages: UInt64
   var storeID: UInt64
   /// A checksum over the checksums of the slot's bitmap pages. It detects the bitmap of another checkpoint, with which
-  /// live pages would be overwritten. Release 0.1.0 writes 0, which is not verified.
+  /// live pages would be overwritten. 0 means none, and is not verified.
   var bitmap: UInt32 = 0
   var firstWide: Int?
   var words = [UInt64](repeating: 0, count: wordsMax)

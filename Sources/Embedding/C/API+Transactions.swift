@@ -51,7 +51,7 @@ private func beginWrite(_ handle: DatabasePointer, _ flags: Flags) throws(Failur
     throw Failure(
       NT_BUSY,
       "cannot write to \(path): it is open immutable, or in a reader that may not write to its -shm file, or has a writer "
-        + "that does not take turns, or this thread has a write transaction through another open. Close that first")
+        + "that does not take turns. Close that first")
   }
   let transaction = handle.pointee.writer
   transaction.pointee.write = write

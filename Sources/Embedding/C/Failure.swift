@@ -31,12 +31,16 @@ struct Failure: Error {
     Forks.delay()
     defer { Forks.allow() }
     switch error {
-    case .io(_, let code, _):
-      self.init([ENOENT: NT_NOT_FOUND, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY][code] ?? NT_IO, error.description)
-      systemCode = code
-    case .reservation(_, let code):
-      self.init(NT_IO, error.description)
-      systemCode = code
+    case .io(_, ENOENT, _): self.init(NT_NOT_FOUND, error, ENOENT)
+    case .io(_, let code, _), .reservation(_, let code): self.init(NT_IO, error, code)
+    case .replaced, .overwritten: self.init(NT_REPLACED, error, ESTALE)
+    case .openTimedOut: self.init(NT_BUSY, error, EAGAIN)
+    case .sharingUnsupported: self.init(NT_IO, error, ENOTSUP)
+    case .timedOut: self.init(NT_IO, error, ETIMEDOUT)
+    case .outOfMemory: self.init(NT_IO, error, ENOMEM)
+    case .noSpaceToSync: self.init(NT_IO, error, ENOSPC)
+    case .notInMemory: self.init(NT_IO, error, EIO)
+    case .forked: self = .forked
     case .noSpace(let bytes):
       self.init(
         NT_NO_SPACE,
@@ -45,17 +49,24 @@ struct Failure: Error {
     case .treesFull: self.init(NT_NO_SPACE, error.description)
     case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
     case .unsupportedVersion: self.init(NT_VERSION, error.description)
-    case .pageSizeInvalid, .keyLength, .valueLength, .treeName: self.init(NT_INVALID, error.description)
-    case .inUse: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
-    case .latched: self.init(NT_NOT_WRITABLE, error.description)
+    case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval:
+      self.init(NT_INVALID, error.description)
+    case .inUse: self.init(NT_BUSY, error.description)
+    case .insideUpdate: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
+    case .latched, .readOnly: self.init(NT_NOT_WRITABLE, error.description)
     case .unsorted: self.init(NT_EXISTS, "NT_APPEND needs a key that is greater than the tree's last key")
     case .readersFull(let maximum):
       self.init(
         NT_READERS_FULL,
-        "too many read transactions (the limit is \(maximum)) or reader processes (3584; 256 beside 0.3.0)")
+        "too many read transactions (the limit is \(maximum)) or reader processes (3584)")
     case .noSuchTree: self.init(NT_NOT_FOUND, error.description)
     case .batchClosed, .closed: self.init(NT_CLOSED, error.description)
     }
+  }
+
+  private init(_ code: Int, _ error: DatabaseError, _ systemCode: Int32) {
+    self.init(code, error.description)
+    self.systemCode = systemCode
   }
 
   /// Makes this the thread's last error, and returns its code.

@@ -3,7 +3,7 @@
 import NeedletailBackend
 
 /// An error thrown by a local read.
-public enum LocalStoreError: Error, Sendable, Equatable {
+@nonexhaustive public enum LocalStoreError: Error, Sendable, Equatable {
   /// No replica serves the directory with `--local-reads`: it has not started, it is restarting, or its upstream has
   /// denied it. An open store works again once the replica serves.
   case unavailable(dataDirectory: String)

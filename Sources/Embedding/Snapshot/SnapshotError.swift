@@ -4,9 +4,9 @@ import Glibc
 import NeedletailBackend
 
 /// An error thrown while writing, restoring or reading a snapshot file.
-public enum SnapshotError: Error, Sendable, Equatable {
+@nonexhaustive public enum SnapshotError: Error, Sendable, Equatable {
   /// The kind of corruption found in a snapshot file.
-  public enum Damage: String, Sendable, Equatable {
+  @nonexhaustive public enum Damage: String, Sendable, Equatable {
     /// The file is truncated.
     case truncated = "the file ends before its trailer"
     /// The file header is corrupt.

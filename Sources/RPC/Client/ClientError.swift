@@ -4,7 +4,7 @@ import Glibc
 import NeedletailMessages
 
 /// An error thrown by a client call. The case indicates whether a write may have been executed.
-public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
+@nonexhaustive public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
   /// An endpoint cannot be parsed. The values are the endpoint's text and the reason.
   case invalidEndpoint(String, String)
   /// No server could be reached. The request was not executed.

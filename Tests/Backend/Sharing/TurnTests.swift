@@ -179,7 +179,7 @@ extension Database {
     let fixture = try SharedFixture()
     let (first, second) = (try fixture.turnTaker(), try fixture.turnTaker())
     let open = try first.beginWrite()
-    #expect(throws: DatabaseError.inUse(path: fixture.path)) { try second.beginWrite() }
+    #expect(throws: DatabaseError.insideUpdate) { try second.beginWrite() }
     open.abort()
     for immutable in [true, false] {
       let other = try fixture.open { ($0.immutable, $0.shared) = (immutable, true) }

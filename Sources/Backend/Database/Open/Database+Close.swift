@@ -32,7 +32,7 @@ extension Database {
       closeStores()
       return nil
     }
-    guard !role.isMine else { return .inUse(path: path) }
+    guard !role.isMine else { return .insideUpdate }
     // Take the role first, so that syncs continue while this waits for an open update.
     return role.holding {
       backgroundSync?.stop()

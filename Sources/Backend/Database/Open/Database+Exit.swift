@@ -52,7 +52,8 @@ extension Database {
     // An update that stays open does not prevent the checkpoint. The file then only keeps its shared format.
     let hasRole = !role.isMine && role.lock(within_s: 1)
     defer { if hasRole { role.unlock() } }
-    guard !writerLock.isMine, checkpointer.lock.lock(within_s: 30) else { return .inUse(path: path) }
+    guard !writerLock.isMine else { return .insideUpdate }
+    guard checkpointer.lock.lock(within_s: 30) else { return .inUse(path: path) }
     defer { checkpointer.lock.unlock() }
     guard writerLock.lock(within_s: 30) else { return .inUse(path: path) }
     defer { writerLock.unlock() }

@@ -40,7 +40,7 @@ extension Database {
     }
     if let participant = readers.participant, participant.isFirst { exportCheckpoint(to: participant) }
     readers.follower?.expectCopyUp()
-    if mode.isReadOnly { writer.latch = DatabaseError.readOnlyCause }
+    if mode.isReadOnly { writer.latch = .readOnly }
     // Claims a block of slots, which makes this process visible to `SharingReport`.
     if mode.follows { try makeReader().free() }
     if mode.isSoleWriter {

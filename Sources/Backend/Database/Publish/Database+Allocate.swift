@@ -46,8 +46,8 @@ extension Database {
       // A lack of disk space, address space or memory leaves the file unchanged. After any other error its size is
       // unknown.
       switch error {
-      case .noSpace, .reservation: break
-      default: if !error.isOutOfMemory { writer.fail(error) }
+      case .noSpace, .reservation, .outOfMemory: break
+      default: writer.fail(error)
       }
       throw error
     }

@@ -3,7 +3,6 @@
 //
 // The visible snapshot therefore advances at a commit, unless a durable one is pending, and at the end of a checkpoint.
 
-import Glibc
 import Synchronization
 
 /// The newest snapshot, while readers must not see it.
@@ -75,7 +74,7 @@ extension Database {
       }
     } catch .noSpace {
       // `noSpace` promises a rollback, but a later checkpoint will save this commit. A caller must not repeat it.
-      throw .io(operation: "sync", errno: ENOSPC, offset: 0)
+      throw .noSpaceToSync
     }
   }
 }

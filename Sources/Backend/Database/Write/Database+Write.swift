@@ -9,8 +9,8 @@ extension Database {
   /// Runs `body` on a batch and publishes its edits atomically, or discards them if `body` throws.
   ///
   /// Readers that pin after this returns see the batch. It is durable after the next `checkpoint`. Writers run one at a
-  /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, and `inUse`
-  /// inside another update on this thread or in a forked child.
+  /// time. Rethrows errors from `body`. Also throws `noSpace` (the batch is discarded), `latched`, `io`, `insideUpdate`
+  /// or `forked`.
   package func write<R>(_ body: (WriteBatch) throws -> R) throws -> R {
     try beginBatch()
     let result: R

@@ -120,7 +120,7 @@ package struct OpenWrite {
 }
 
 extension Database {
-  /// Waits for the previous write transaction. Throws as `write` does, or `turnTimedOut` if another process still has the turn at
+  /// Waits for the previous write transaction. Throws as `write` does, or `timedOut` if another process still has the turn at
   /// the monotonic time `turnBy_ns`.
   package func beginWrite(_ durability: Durability = .durable, turnBy_ns: UInt64 = .max) throws(DatabaseError)
     -> OpenWrite

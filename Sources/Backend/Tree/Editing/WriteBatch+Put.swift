@@ -19,7 +19,7 @@ extension WriteBatch {
 
   /// Sets `key` to `value`. Copies O(log n) pages, or none if the path is already dirty.
   ///
-  /// Throws `keyLength`, `valueLength`, `noSpace` (for an overflow value), `corrupt`, or `io` for a lack of memory.
+  /// Throws `keyLength`, `valueLength`, `noSpace` (for an overflow value), `corrupt`, or `outOfMemory`.
   package func put(
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, at place: EntryPosition? = nil
   ) throws(DatabaseError) {
