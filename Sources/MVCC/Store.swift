@@ -36,7 +36,6 @@ package final class Store: Sendable {
 
   package let database: Database
   package let geometry: PageGeometry
-  package let format: StoreFormat
   package let identity: StoreIdentity
   /// The store is a copy of an upstream's. Its applied index is its revision, or 0 before the first base copy.
   package let isReplica: Bool
@@ -72,14 +71,14 @@ package final class Store: Sendable {
   private typealias Trees = (TreeID, TreeID, TreeID, TreeID, TreeID)
 
   private init(
-    database: Database, identity: StoreIdentity, format: StoreFormat, trees: Trees, responseLimit: Int,
+    database: Database, identity: StoreIdentity, trees: Trees, responseLimit: Int,
     inlineLimit: Int, sortLimit: Int,
     reads: ReadLimits, isReplica: Bool
   ) {
     (self.reads, self.isReplica) = (reads, isReplica)
     sortBudget = SortBudget(bytesMax: sortLimit)
     applyingSortBudget = SortBudget(bytesMax: sortLimit)
-    (self.database, geometry, self.format) = (database, database.geometry, format)
+    (self.database, geometry) = (database, database.geometry)
     self.identity = identity
     (current, graveyard, log, lease, meta) = trees
     self.responseLimit = responseLimit
@@ -88,52 +87,48 @@ package final class Store: Sendable {
   }
 
   /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another identity or an unknown format.
-  /// An older format is raised to `format`, which changes only a word. A newer one stays.
+  /// An older format is raised, which changes only a word.
   package static func open(
-    _ database: Database, identity: StoreIdentity, format least: StoreFormat = .copies, responseLimit: Int = 1 << 30,
+    _ database: Database, identity: StoreIdentity, responseLimit: Int = 1 << 30,
     inlineLimit: Int = .max,
     sortLimit: Int = Store.defaultSortLimit, reads: ReadLimits = ReadLimits(), isReplica: Bool = false
   ) throws(MVCCError) -> Store {
-    let (format, trees): (StoreFormat, Trees)
+    let trees: Trees
     do {
-      (format, trees) = try existing(database, identity, least) ?? make(database, identity, least)
+      trees = try existing(database, identity) ?? make(database, identity)
     } catch {
       throw MVCCError(error, context: "opening")
     }
     database.markAppendOnly(trees.2)
     return Store(
-      database: database, identity: identity, format: format, trees: trees, responseLimit: responseLimit,
+      database: database, identity: identity, trees: trees, responseLimit: responseLimit,
       inlineLimit: inlineLimit,
       sortLimit: sortLimit, reads: reads, isReplica: isReplica)
   }
 
   /// Whether the row that replaces this record is a link.
   @inline(__always) func links(_ key: UnsafeRawBufferPointer, _ record: UnsafeRawBufferPointer) -> Bool {
-    format.links(keyLength: key.count, recordLength: record.count, geometry)
+    geometry.links(keyLength: key.count, recordLength: record.count)
   }
 }
 
 extension Store {
   /// The trees of an existing, valid store. Opening it needs no write, which could fail on a full disk.
-  private static func existing(_ database: Database, _ identity: StoreIdentity, _ least: StoreFormat) -> (
-    StoreFormat, Trees
-  )? {
+  private static func existing(_ database: Database, _ identity: StoreIdentity) -> Trees? {
     let words = database.durableWords
-    guard let format = try? StoreCheck(words: words).format, format.rawValue >= least.rawValue,
+    guard (try? StoreCheck(words: words).format) == .newest,
       words[StoreWord.clusterID] == identity.clusterID,
       words[StoreWord.memberID] == identity.memberID, let current = database.tree(named: "current"),
       let graveyard = database.tree(named: "graveyard"), let log = database.tree(named: "log"),
       let lease = database.tree(named: "lease"), let meta = database.tree(named: "meta")
     else { return nil }
-    return (format, (current, graveyard, log, lease, meta))
+    return (current, graveyard, log, lease, meta)
   }
 
-  private static func make(_ database: Database, _ identity: StoreIdentity, _ least: StoreFormat) throws -> (
-    StoreFormat, Trees
-  ) {
+  private static func make(_ database: Database, _ identity: StoreIdentity) throws -> Trees {
     try database.write { batch in
       let stored = batch.word(StoreWord.format)
-      let format = try StoreFormat(word: max(stored, least.rawValue))
+      let format = try StoreFormat(word: max(stored, StoreFormat.newest.rawValue))
       batch.setWord(StoreWord.format, format.rawValue)
       if stored == 0 {
         batch.setWord(StoreWord.revision, Store.firstRevision)
@@ -146,11 +141,10 @@ extension Store {
         throw MVCCError.corrupt("the database belongs to member \(found.memberID), not to \(identity.memberID)")
       }
       _ = try StoreCheck(words: (0..<StoreWord.count).map { batch.word($0) })
-      let trees = (
+      return (
         try batch.openTree("current"), try batch.openTree("graveyard"), try batch.openTree("log"),
         try batch.openTree("lease"), try batch.openTree("meta")
       )
-      return (format, trees)
     }
   }
 }

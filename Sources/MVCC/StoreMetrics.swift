@@ -26,7 +26,6 @@ package struct OperationCounts {
 
 /// The state of one snapshot.
 package struct StoreGauges: Sendable {
-  package var format: UInt64 = 0
   package var keys: UInt64 = 0
   package var revision: UInt64 = 0
   /// -1 before the first compaction, as in etcd.
@@ -39,7 +38,7 @@ extension Store {
   package func gauges(_ view: SnapshotView) -> StoreGauges {
     let state = state(view)
     var gauges = StoreGauges()
-    (gauges.format, gauges.keys, gauges.revision) = (format.rawValue, state.current.count, state.revision)
+    (gauges.keys, gauges.revision) = (state.current.count, state.revision)
     if (try? state.wasCompacted()) == true { gauges.compactedRevision = Int64(clamping: state.compacted) }
     return gauges
   }

@@ -14,7 +14,6 @@ struct StoreState {
   let compacted: UInt64
   /// True if the trees are those of a write batch, so that the read is part of applying a command.
   let isBatch: Bool
-  let format: StoreFormat
   var budget: ReadBudget
   /// Set only for a snapshot.
   var appliedIndex: UInt64 = 0
@@ -44,6 +43,6 @@ extension Store {
       current: view.tree(current), graveyard: view.tree(graveyard), log: view.tree(log),
       leases: view.tree(lease), meta: view.tree(meta),
       revision: view.word(StoreWord.revision), compacted: view.word(StoreWord.compactedRevision),
-      isBatch: false, format: format, budget: budget, appliedIndex: view.word(StoreWord.appliedIndex))
+      isBatch: false, budget: budget, appliedIndex: view.word(StoreWord.appliedIndex))
   }
 }

@@ -8,7 +8,7 @@
 ///     16  8   `term`
 ///     24  16  the term and the index of `promised`
 ///     40  8   `generation`
-///     48  4   the checksum of the bytes before it. Releases before 0.7.0 read no further, and write zeros.
+///     48  4   the checksum of the bytes before it. A file may have zeros from here on.
 ///     56  8   `withholding_ns`
 ///     64  4   the checksum of the bytes before it, or 0 if `withholding_ns` is 0
 package struct TermFile: Equatable, Sendable {

@@ -83,7 +83,7 @@ private final class InitialMember {
 
   func hello(from other: SimulatedMember) -> PeerHello {
     var hello = PeerHello(clusterID: machine.plan.identity.clusterID, from: other.id, to: machine.id)
-    (hello.versions, hello.diskID) = (PeerVersion.supported, UInt64(other.number))
+    hello.diskID = UInt64(other.number)
     return hello
   }
 

@@ -16,7 +16,7 @@ private struct Holders {
   /// The server's default timing, and a round trip of 50 ms, plus occasional delays. All members have served a read.
   init(_ seed: UInt64, members count: Int = 3, _ mode: ReadLeaseMode = .all) throws {
     cluster = try .scripted(from: seed, members: count) {
-      $0.options.election_ms == 300 && $0.options.readLeases == mode && !$0.mixesVersions
+      $0.options.election_ms == 300 && $0.options.readLeases == mode
     }
     var options = cluster.options
     (options.heartbeat_ms, options.election_ms, options.second_ns) = (100, 1_000, 1_000_000_000)
@@ -151,7 +151,7 @@ struct HolderTests {
   /// The simulator's check C2 fails if the voter would serve a read while the learner is ahead.
   @Test(arguments: seeds(2), [false, true])
   func theOnlyVoterWaitsForAnEntryThatItsLearnerHasApplied(seed: UInt64, readsLease: Bool) throws {
-    let cluster = try SimulatedCluster.scripted(from: seed, members: 1) { !$0.mixesVersions }
+    let cluster = try SimulatedCluster.scripted(from: seed, members: 1)
     let voter = try cluster.elect()[0]
     let (learner, process) = (try cluster.addLearner(at: voter), try #require(voter.process))
     process.isApplying = true

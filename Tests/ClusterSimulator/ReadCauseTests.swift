@@ -10,7 +10,7 @@ import Testing
 struct ReadCauseTests {
   private func cluster(_ seed: UInt64) throws -> SimulatedCluster {
     try .scripted(from: seed) {
-      $0.options.readLeases == .leader && $0.options.preVote && $0.options.election_ms == 300 && !$0.mixesVersions
+      $0.options.readLeases == .leader && $0.options.preVote && $0.options.election_ms == 300
     }
   }
 

@@ -14,18 +14,17 @@ private struct Distant {
   /// The leader is first.
   let members: [SimulatedMember]
 
-  /// The last `old` members speak the previous protocol. The lease 7 exists.
-  init(_ seed: UInt64, members count: Int, _ mode: ReadLeaseMode = .none, old: Int = 0) throws {
+  /// The lease 7 exists.
+  init(_ seed: UInt64, members count: Int, _ mode: ReadLeaseMode = .none) throws {
     cluster = try .scripted(from: seed, members: count) {
-      $0.options.election_ms == 300 && $0.options.readLeases == mode && !$0.mixesVersions
+      $0.options.election_ms == 300 && $0.options.readLeases == mode
     }
     var options = cluster.options
     (options.heartbeat_ms, options.election_ms) = (100, 1_000)
     (options.readLeases, options.second_ns) = (mode, 1_000_000_000)
     members = cluster.members
-    for (i, member) in members.enumerated() {
+    for member in members {
       member.scriptedOptions = options
-      if i >= count - old { member.scriptedOptions?.versions = 1...3 }
       try cluster.start(member)
     }
     try cluster.advance(until: { [cluster] in cluster.leader() != nil })
@@ -61,12 +60,6 @@ struct RoundTripTests {
     #expect(try Distant(seed, members: 5, .leader).table() == [0, 0, 1, 1])
   }
 
-  @Test(arguments: seeds(1)) func withoutAQuorumOfTheNewProtocolCallsTakeRaftsPath(seed: UInt64) throws {
-    #expect(try Distant(seed, members: 5, .leader, old: 2).table() == [0, 0, 1, 1])
-    #expect(try Distant(seed, members: 5, .leader, old: 3).table() == [1, 1, 2, 2])
-    #expect(try Distant(seed, members: 3, old: 2).table() == [1, 1, 1, 2])
-  }
-
   /// Two reads in quick succession, so that the second goes to the nearest quorum only. Each other member stalls in turn.
   @Test(arguments: seeds(1), [0, 1]) func aStalledVoterCostsAReadNoRoundTrip(seed: UInt64, asker: Int) throws {
     let distant = try Distant(seed, members: 5)
@@ -95,7 +88,7 @@ struct RoundTripTests {
 
   /// The follower has acknowledged the grant, and the leader has not applied it yet.
   @Test(arguments: seeds(2)) func aForwardedRenewalWaitsForTheLeadersCommitIndex(seed: UInt64) throws {
-    let cluster = try SimulatedCluster.scripted(from: seed) { !$0.mixesVersions }
+    let cluster = try SimulatedCluster.scripted(from: seed)
     let members = try cluster.elect()
     let process = try #require(members[0].process)
     process.isApplying = true

@@ -28,10 +28,10 @@ extension Fixture {
     Bytes(repeating: 7, count: length - 2) + [UInt8(i >> 8), UInt8(i & 255)]
   }
 
-  private func load(_ format: StoreFormat, keyLength: Int = 50, sizes: ClosedRange<Int>, leases: Int = 0) throws
+  private func load(keyLength: Int = 50, sizes: ClosedRange<Int>, leases: Int = 0) throws
     -> Fixture
   {
-    let fixture = try Fixture(format: format)
+    let fixture = try Fixture()
     var random = SeededGenerator(1)
     for id in 0..<leases { _ = try fixture.grant(Int64(id + 1), ttl: 9) }
     _ = try fixture.commit(
@@ -43,10 +43,9 @@ extension Fixture {
   }
 
   @Test(
-    arguments: StoreFormat.allCases,
-    [(50, 0...0), (50, 500...700), (50, 1380...1450), (50, 1700...9000), (600, 0...9), (1500, 0...3000)])
-  func theEstimateCoversRangesAndRevocations(format: StoreFormat, shape: (key: Int, sizes: ClosedRange<Int>)) throws {
-    let fixture = try load(format, keyLength: shape.key, sizes: shape.sizes, leases: 3)
+    arguments: [(50, 0...0), (50, 500...700), (50, 1380...1450), (50, 1700...9000), (600, 0...9), (1500, 0...3000)])
+  func theEstimateCoversRangesAndRevocations(shape: (key: Int, sizes: ClosedRange<Int>)) throws {
+    let fixture = try load(keyLength: shape.key, sizes: shape.sizes, leases: 3)
     let view = fixture.reader.pin()
     let space = DeletionSpace(DatabaseRoom(free: 0, growth: 1 << 30)) { [:] }
     let (bound, revocation) = (
@@ -79,7 +78,7 @@ extension Fixture {
   }
 
   @Test func theNamedPartFitsAndOverlappingRangesCountOnce() throws {
-    let fixture = try load(.links, sizes: 600...600)
+    let fixture = try load(sizes: 600...600)
     guard case .part(let keys, let end) = try fixture.fit([Self.all], growth: 200) else { throw WireError() }
     #expect(end == key(keys) && keys > 400)
     let part = try fixture.fit([([0], end)], growth: 200)
@@ -90,7 +89,8 @@ extension Fixture {
   }
 
   @Test func copiesOfLargeValuesNeedContiguousPagesAndLinksDoNot() throws {
-    let (copies, links) = (try load(.copies, sizes: 5000...5000), try load(.links, sizes: 5000...5000))
+    // This key is too long for a link.
+    let (copies, links) = (try load(keyLength: 988, sizes: 5000...5000), try load(sizes: 5000...5000))
     #expect(try copies.fit([Self.all], free: 9000, growth: 0, runs: [1: 9000]) == .nothing)
     #expect(try copies.fit([Self.all], free: 9000, growth: 0, runs: [3: 3000]).pages != nil)
     #expect(try links.fit([Self.all], free: 300, growth: 0, runs: [1: 300]).pages != nil)

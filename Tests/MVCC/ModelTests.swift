@@ -210,8 +210,9 @@ import Testing
 
   private func run(seed: UInt64, keyCount: Int, operations: Int) throws {
     var workload = Workload(seed: seed, keyCount: keyCount)
-    // The seed selects format 1, format 2, or a change from one to the other.
-    let fixture = try Fixture(format: seed % 3 == 1 ? .links : .copies, inParts: seed % 2 == 0)
+    let fixture = try Fixture(inParts: seed % 2 == 0)
+    // Two of three seeds continue from a store of format 1, whose rows then lie beside links.
+    var upgradesAt = seed % 3 == 1 ? Int.max : operations / 2
     var naive = NaiveStore()
     var done = 0
     var (succeeded, rejected) = (0, 0)
@@ -273,11 +274,15 @@ import Testing
       if workload.chance(5) {
         _ = try fixture.removeCompacted(rows: Int.random(in: 1...60, using: &workload.generator))
       }
-      let raises = seed % 3 == 2 && fixture.store.format == .copies && done > operations / 4
+      let raises = done > upgradesAt
       if raises || workload.chance(2000) {
         // Reopening discards the writer's capture, and a lease revocation may have been the last change.
         try compareChanges(&workload, fixture, naive, captured: &captured, seed)
-        try fixture.reopen(raisingTo: raises ? .links : .copies)
+        if raises {
+          try fixture.store.lowerFormat()
+          upgradesAt = .max
+        }
+        try fixture.reopen()
       }
       try fixture.database.requireIntact("seed \(seed), after \(done)")
     }

@@ -48,7 +48,12 @@ import Testing
       images += [disk.processCrash(), disk.powerCut(cuts.pick(SimulatedPageStore.Survival.allCases), using: &cuts)]
     }
     for index in UInt64(1)...40 {
-      if index == 10 { writer = StoreWriter(try Store.open(database, identity: Fixture.identity, format: .links)) }
+      if index == 9 {
+        // The state is that of the last checkpoint.
+        try Store.open(database, identity: Fixture.identity).lowerFormat()
+        try database.checkpoint()
+        writer = StoreWriter(try Store.open(database, identity: Fixture.identity))
+      }
       try database.write { batch in
         try writer.begin(batch)
         for _ in 0...random.below(6) { try change(writer, batch, &random) }

@@ -24,11 +24,11 @@ final class Fixture {
   var path: String { directory.file("db") }
 
   /// `inParts`: deletions and batches take many steps where they would take one, and reads request their pages.
-  init(format: StoreFormat = .newest, inParts: Bool = false) throws {
+  init(inParts: Bool = false) throws {
     self.inParts = inParts
     directory = try TemporaryDirectory()
     database = try Fixture.open(directory, inParts: inParts)
-    store = try Store.open(database, identity: Fixture.identity, format: format)
+    store = try Store.open(database, identity: Fixture.identity)
     writer = Fixture.writer(store, inParts: inParts)
     reader = try database.makeReader()
   }
@@ -49,12 +49,12 @@ final class Fixture {
   }
 
   /// Checkpoints, closes and opens again.
-  func reopen(raisingTo format: StoreFormat = .copies) throws {
+  func reopen() throws {
     try database.checkpoint()
     reader.free()
     database.close()
     database = try Fixture.open(directory, inParts: inParts)
-    store = try Store.open(database, identity: Fixture.identity, format: format)
+    store = try Store.open(database, identity: Fixture.identity)
     writer = Fixture.writer(store, inParts: inParts)
     reader = try database.makeReader()
   }
@@ -353,4 +353,27 @@ struct WriteAnswer: Equatable {
 extension MVCCError {
   /// `code` by name, or nil if gRPC does not define it.
   var statusCode: StatusCode? { StatusCode(rawValue: code) }
+}
+
+extension Store {
+  /// Rewrites the store as format 1 has it, which only earlier releases write. It must then be opened again.
+  func lowerFormat() throws {
+    try database.write { batch in
+      var links: [(name: Bytes, length: Int, row: Bytes)] = []
+      var cursor = try batch.view(log).cursor()
+      var isValid = try cursor.first()
+      while isValid {
+        let (name, value) = try cursor.entry
+        var row = Bytes()
+        let length = RowConverter.unlink(name, into: &row)
+        if length != name.count { links.append((Bytes(name), length, row + value)) }
+        isValid = try cursor.next()
+      }
+      for (name, length, row) in links {
+        try name.withUnsafeBytes { _ = try batch.delete(log, $0) }
+        try row.withUnsafeBytes { try batch.put(log, .init(rebasing: $0[..<length]), .init(rebasing: $0[length...])) }
+      }
+      batch.setWord(StoreWord.format, StoreFormat.copies.rawValue)
+    }
+  }
 }

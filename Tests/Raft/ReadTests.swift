@@ -284,45 +284,4 @@ import Testing
     try raft.step(Message(.timeoutNow, to: 1, from: 2, term: 1))
     #expect(raft.role == .candidate)
   }
-
-  /// A restarted member has forgotten which leader's lease it must respect.
-  @Test func withLeaseReadsARestartedMemberIgnoresVoteRequestsUntilAnElectionTimeoutPasses() throws {
-    var (raft, _) = try makeRaft(terms: [1]) {
-      $0.checkQuorum = true
-      $0.readMode = .leaseBased
-    }
-    try raft.step(Message(.vote, to: 1, from: 3, term: 2, logTerm: 1, index: 1))
-    #expect(raft.term == 1)
-    for _ in 0..<10 {
-      raft.tick()
-      raft.setRandomizedElectionTicks(1000)
-    }
-    try raft.step(Message(.vote, to: 1, from: 3, term: 2, logTerm: 1, index: 1))
-    #expect(raft.term == 2 && raft.vote == 3)
-  }
-
-  @Test func withLeaseReadsTheOnlyVoterCampaignsAtOnceAfterARestart() throws {
-    var (raft, storage) = try makeRaft(voters: [1], terms: [1]) {
-      $0.checkQuorum = true
-      $0.readMode = .leaseBased
-    }
-    try raft.campaign()
-    try settle(&raft, storage)
-    #expect(raft.role == .leader)
-  }
-
-  /// The leader's lease relies on this member voting for no candidate, including itself.
-  @Test func aFollowerDoesNotCampaignDuringTheLeaderLease() throws {
-    var (raft, _) = try makeRaft {
-      $0.checkQuorum = true
-      $0.readMode = .leaseBased
-    }
-    try raft.step(Message(.heartbeat, to: 1, from: 2, term: 1))
-    try raft.campaign()
-    #expect(raft.role == .follower)
-    raft.setRandomizedElectionTicks(1000)
-    for _ in 0..<10 { raft.tick() }
-    try raft.campaign()
-    #expect(raft.role == .candidate)
-  }
 }

@@ -19,7 +19,7 @@ import Testing
   private func prepare(_ path: String) throws {
     try FileManager.default.createDirectory(atPath: path + "/member", withIntermediateDirectories: true)
     var identity = IdentityFile(StoreIdentity(clusterID: 5, memberID: 6), parts: [])
-    identity.deriveVersion1IDs()
+    (identity.logID, identity.diskID) = IdentityFile.idsOfVersion1(identity.store)
     try identity.save(path + "/member")
   }
 

@@ -1,4 +1,4 @@
-// Stores that take different paths to the same content: guarded and general transactions, and both store formats.
+// Stores that take different paths to the same content: guarded and general transactions, and snapshots of both store formats.
 import NeedletailBackend
 import NeedletailBytes
 import NeedletailClient
@@ -14,11 +14,11 @@ private final class Twin {
   let store: Store
   let writer: StoreWriter
 
-  init(_ format: StoreFormat, responseLimit: Int = 1 << 30) throws {
+  init(responseLimit: Int = 1 << 30) throws {
     directory = try TemporaryDirectory()
     database = try Database.open(directory.file("db"))
     let identity = StoreIdentity(clusterID: 1, memberID: 2)
-    store = try Store.open(database, identity: identity, format: format, responseLimit: responseLimit)
+    store = try Store.open(database, identity: identity, responseLimit: responseLimit)
     writer = StoreWriter(store)
   }
 
@@ -77,7 +77,7 @@ private final class Twin {
 
   @Test(arguments: [1 << 30, 3_100], seeds(2))
   func guardedWritesHaveTheEffectsAndResponsesOfGeneralTransactions(limit: Int, seed: UInt64) throws {
-    let (fast, general) = (try Twin(.links, responseLimit: limit), try Twin(.links, responseLimit: limit))
+    let (fast, general) = (try Twin(responseLimit: limit), try Twin(responseLimit: limit))
     var random = SeededGenerator(seed)
     for twin in [fast, general] { try twin.apply(.leaseGrant, LeaseGrantRequest(ttl: 9, id: 1).encoded()) }
     for step in 0..<2_000 {
@@ -99,34 +99,27 @@ private final class Twin {
     #expect(try fast.entries().elementsEqual(general.entries()) && fast.writer.revision > 200)
   }
 
-  private func filled(_ format: StoreFormat) throws -> Twin {
-    let twin = try Twin(format)
-    var random = SeededGenerator(1)
-    for _ in 0..<2_500 { try twin.apply(.txn, guarded(&random, revision: Int64(twin.writer.revision))) }
-    return twin
-  }
-
   @Test func aSnapshotOfEitherFormatInstallsAsTheRowsThatTheMemberWouldHaveWritten() throws {
-    let (copies, links) = (try filled(.copies), try filled(.links))
+    let links = try Twin()
+    var random = SeededGenerator(1)
+    for _ in 0..<2_500 { try links.apply(.txn, guarded(&random, revision: Int64(links.writer.revision))) }
     let (converted, plain) = (links.directory.file("converted"), links.directory.file("raw"))
     #expect(
       try SnapshotStream(links.database, prepare: StoreFields.prepare).save(to: converted).words[StoreWord.format] == 1)
     #expect(try links.database.backup(to: plain).words[StoreWord.format] == 2)
-    #expect(
-      try Twin.entries(of: converted).elementsEqual(copies.entries())
-        && !links.entries().elementsEqual(copies.entries()))
-    for (file, expected) in [(converted, copies), (converted, links), (plain, copies), (plain, links)] {
-      let member = try Twin(expected.store.format)
+    #expect(try !Twin.entries(of: converted).elementsEqual(links.entries()))
+    for file in [converted, plain] {
+      let member = try Twin()
       try Applier(member.store).install(try StoreCopy(file: file) { true })
-      #expect(try member.entries().elementsEqual(expected.entries()))
-      #expect(try member.database.write { $0.word(StoreWord.format) } == expected.store.format.rawValue)
+      #expect(try member.entries().elementsEqual(links.entries()))
+      #expect(try member.database.write { $0.word(StoreWord.format) } == 2)
     }
     try links.database.write { $0.setWord(StoreWord.format, 1) }
     #expect(StoreValidator.problem(of: links.database)?.contains("in store format 1") == true)
   }
 
   @Test func aConvertedSnapshotResumesInsideALink() throws {
-    let twin = try Twin(.links)
+    let twin = try Twin()
     for i in UInt8(0)..<40 {
       try twin.apply(.put, PutRequest(key: [i % 3], value: Bytes(repeating: i, count: 100_000)).encoded())
     }

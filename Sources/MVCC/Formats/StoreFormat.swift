@@ -1,4 +1,5 @@
-// The formats of a store. A format is local to a member: commands, hashes and snapshots are the same in all of them.
+// The formats of a store. A server writes only the newest. Format 1 remains that of snapshots, and of files until their
+// next start. Commands and hashes are the same in both.
 import NeedletailBackend
 
 /// The raw value is user word 6.
@@ -14,22 +15,22 @@ package enum StoreFormat: UInt64, CaseIterable, Sendable {
     guard let format = StoreFormat(rawValue: word) else { throw .unknownFormat(word) }
     self = format
   }
+}
 
+extension PageGeometry {
   /// Whether the row that replaces such a record is a link.
-  @inline(__always) func links(keyLength: Int, recordLength: Int, _ geometry: PageGeometry) -> Bool {
-    self == .links && geometry.hasMovableRun(keyLength: keyLength, valueLength: recordLength)
-      && LogRow.linkKeyOffset + keyLength <= geometry.keyMax
+  @inline(__always) func links(keyLength: Int, recordLength: Int) -> Bool {
+    hasMovableRun(keyLength: keyLength, valueLength: recordLength) && LogRow.linkKeyOffset + keyLength <= keyMax
   }
 }
 
-/// Rewrites entries of the `log` tree as a store of some format would have written them. Their order stays the same.
+/// Rewrites entries of the `log` tree as a store would have written them. Their order stays the same.
 package struct RowConverter {
   package static var treeName: String { "log" }
 
-  private let format: StoreFormat
   private let geometry: PageGeometry
 
-  package init(to format: StoreFormat, _ geometry: PageGeometry) { (self.format, self.geometry) = (format, geometry) }
+  package init(_ geometry: PageGeometry) { self.geometry = geometry }
 
   /// Calls `body` with the converted entry. A malformed one stays as it is.
   package func convert<Failure>(
@@ -37,7 +38,7 @@ package struct RowConverter {
     _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(Failure) -> Void
   ) throws(Failure) {
     guard let revision = try? LogKey.decode(name), let row = try? LogRow(name, value), row.replaced == .record,
-      row.isLink != format.links(keyLength: row.key.count, recordLength: row.rest.count, geometry)
+      row.isLink != geometry.links(keyLength: row.key.count, recordLength: row.rest.count)
     else { return try body(name, value) }
     guard row.isLink else {
       return try LogRow.withLinkName(revision, row.kind, row.key) { (name) throws(Failure) in try body(name, row.rest) }

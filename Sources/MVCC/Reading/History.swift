@@ -5,13 +5,12 @@ import NeedletailBytes
 
 struct History {
   private let log: TreeView
-  private let format: StoreFormat
   /// Whether the last row was a link, which the next one then probably is.
   private var expectsLink = false
   /// Log rows read so far. Tests check it against the bound that the links guarantee.
   private(set) var hops = 0
 
-  init(_ state: StoreState) { (log, format) = (state.log, state.format) }
+  init(_ state: StoreState) { log = state.log }
 
   /// The version of `key` that a read at `revision` sees, or nil if the key did not exist. Reads O(4 · log₄ versions)
   /// log rows. The caller must have checked that `revision` is not compacted. Every link that is followed points above
@@ -56,7 +55,7 @@ struct History {
     throws(MVCCError) -> Version?
   {
     let kind = version.isTombstone && version.revision == change ? LogRow.Kind.delete : .put
-    let isLikely = format == .links && (version.isTombstone ? expectsLink : Self.isLargeUpdate(version))
+    let isLikely = version.isTombstone ? expectsLink : Self.isLargeUpdate(version)
     if isLikely, let record = try link(change, kind, key) { return try Version(record: record) }
     if let bytes = try LogKey(change).withBytes({ (name) throws(MVCCError) in try log.find(name) }) {
       let row = try LogRow(copy: bytes)
@@ -95,7 +94,7 @@ struct History {
   mutating func request(
     from newest: [(key: UnsafeRawBufferPointer, version: Version)], at revision: UInt64, valueBytes: Int
   ) {
-    let kinds: [LogRow.Kind] = format == .links ? [.put, .delete] : []
+    let kinds: [LogRow.Kind] = [.put, .delete]
     var searches = newest
     while case let open = searches.filter({ $0.version.revision.main > revision }), !open.isEmpty {
       var copies = KeyCopies()

@@ -149,7 +149,7 @@ package final class StoreWriter {
         current: try batch.view(store.current), graveyard: try batch.view(store.graveyard),
         log: try batch.view(store.log), leases: try batch.view(store.lease),
         meta: try batch.view(store.meta),
-        revision: sub > 0 ? revision + 1 : revision, compacted: compacted, isBatch: true, format: store.format,
+        revision: sub > 0 ? revision + 1 : revision, compacted: compacted, isBatch: true,
         budget: budget)
     } catch {
       throw .storage(error)

@@ -54,7 +54,6 @@ struct Configuration {
     options.http.showsHandlingTimes = flags[.metrics] == "extensive"
     options.node.autoCompaction.mode = try flags.autoCompaction()
     cluster = try ClusterConfiguration(flags, &options.plan)
-    if flags.isOn(.leaseReads), flags[.readLeases] == nil { options.node.consensus.readLeases = .leader }
     options.node.comparison.raisesAlarm = flags[.corruptCheckTime] != nil
     configuredRequestBytes = options.node.requestLimit
     options.http.browsers.ownNames = ownNames

@@ -51,7 +51,6 @@ enum FlagName: String, CaseIterable, CustomStringConvertible {
   case progressNotify = "progress-notify"
   case skipHashCheck = "skip-hash-check"
   case sortBy = "sort-by"
-  case storeFormat = "store-format"
   case walDir = "wal-dir"
   case writeOut = "write-out"
 

@@ -34,7 +34,6 @@ extension Command {
       Flag(.bumpRevision, value: "N", "increase the revision by N (default: 1000000000; 0 for a snapshot of etcd)"),
       Flag(.markCompacted, "mark earlier revisions as compacted; required if you give --bump-revision"),
       Flag(.walDir, value: "DIR", "separate directory for the write-ahead log"),
-      Flag(.storeFormat, value: "N", "store format: 2, or 1 if releases before 0.6.0 must open it (default: 2)"),
       Flag(.initialCluster, value: "LIST", "all members as comma-separated NAME=URL (default: only this member)"),
       Flag(.initialClusterToken, value: "TOKEN", "token that identifies the new cluster (default: etcd-cluster)"),
       Flag(.initialAdvertisePeerURLs, value: "LIST", "peer URLs of this member (default: http://localhost:2380)"),
@@ -106,12 +105,6 @@ extension Command {
     options.skipsHashCheck = line.isOn(.skipHashCheck)
     options.log = line.text(.walDir)
     options.cluster = try plan(line)
-    if let text = line.bytes(.storeFormat) {
-      guard let format = UInt64(String(decoding: text, as: UTF8.self)).flatMap(StoreFormat.init(rawValue:)) else {
-        throw .badFlag(.storeFormat, text, "expected 1 or 2")
-      }
-      options.format = format
-    }
     if let text = line.bytes(.bumpRevision) {
       guard let count = UInt64(String(decoding: text, as: UTF8.self)) else {
         throw .badFlag(.bumpRevision, text, "expected a number of revisions")

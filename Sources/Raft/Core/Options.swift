@@ -3,8 +3,7 @@
 /// How a follower treats its leader. In both modes, a leader skips a round only under `Raft.holdsLease`.
 package enum ReadMode: Sendable {
   case safe
-  /// The follower never forgets a recent leader, and ignores vote requests for an election timeout after a restart.
-  /// Leaders before release 0.7.0 derive a lease from that alone. Requires `checkQuorum`.
+  /// As in etcd-raft, the follower ignores `forgetLeader`. A leader warns when it loses its lease. Requires `checkQuorum`.
   case leaseBased
 }
 

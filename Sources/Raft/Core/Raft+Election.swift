@@ -108,12 +108,7 @@ extension Raft {
 
   /// Whether this member heard from a leader so recently that it must not vote for another.
   var hasRecentLeader: Bool {
-    guard options.checkQuorum, electionElapsed < options.electionTicks else { return false }
-    if leader != Node.none { return true }
-    // A restarted member has forgotten its leader, whose lease may still be valid. No lease can rely on the only voter,
-    // because it commits its whole log at a restart.
-    return options.readMode == .leaseBased && isRestart && now < UInt64(options.electionTicks)
-      && tracker.config.voters.all.ids != [id]
+    options.checkQuorum && electionElapsed < options.electionTicks && leader != Node.none
   }
 
   mutating func stepCandidate(_ m: Message) throws(RaftError) {

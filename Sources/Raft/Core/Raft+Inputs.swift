@@ -8,15 +8,8 @@ extension Raft {
     if role == .leader { tickHeartbeat() } else { tickElection() }
   }
 
-  /// Starts an election now. With lease reads, it does nothing if a leader was heard from recently: that leader's lease
-  /// relies on this member not voting, even for itself. Only scripts disable `regardsLeases`, because etcd-raft
-  /// campaigns regardless.
-  package mutating func campaign(regardsLeases: Bool = true) throws(RaftError) {
-    if regardsLeases, options.readMode == .leaseBased, role != .leader, hasRecentLeader {
-      return warn("\(hex(id)) cannot campaign at term \(term) since a leader's lease may hold")
-    }
-    try handle(Message(.hup))
-  }
+  /// Starts an election now, unless this member withholds its vote.
+  package mutating func campaign() throws(RaftError) { try handle(Message(.hup)) }
 
   /// Handles a message from another member. If it throws, nothing has changed.
   package mutating func step(_ message: Message) throws(RaftError) {

@@ -62,8 +62,6 @@ package struct Raft {
   var heartbeatElapsed = 0
   package internal(set) var randomizedElectionTicks = 0
   var random: UInt64
-  /// The member started with a stored term, so it may have followed a leader with a lease. See `ReadMode`.
-  let isRestart: Bool
 
   // The state as of the last `Ready`.
   var previousSoftState: SoftState
@@ -85,7 +83,6 @@ package struct Raft {
     previousSoftState = SoftState(leader: Node.none, role: .follower)
     previousHardState = HardState()
     let initial = options.storage.initialState
-    isRestart = initial.hardState.term > 0
 
     let last = log.lastID
     let membership = try Changer.restore(initial.members, inflightsOf: tracker, lastIndex: last.index)

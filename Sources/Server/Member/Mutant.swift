@@ -74,7 +74,6 @@ enum Mutant: String, CaseIterable, Sendable {
   case overtakenProposalRetried
   case lateProposalAccepted
   case bootstrapFlagsUnreported
-  case envelopeForOldPeer
   case joinerGetsFirstEntry
   case soleVoterIgnoresPendingChange
   case emptiedFirstMemberServes

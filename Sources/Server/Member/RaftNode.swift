@@ -340,8 +340,7 @@ package final class RaftNode {
   }
 
   private func append(_ new: [Entry], _ state: NeedletailRaft.HardState) throws(WALError) {
-    // The hard state precedes the entries: in a log without one, as release 0.1.0 wrote it, every entry counts as
-    // committed.
+    // The hard state precedes the entries: in a log without one, every entry counts as committed.
     if !state.isEmpty, state.term != stored.term || state.vote != stored.vote {
       if recordsTerms { try updateTermFile(state.term) }
       group = try store(NeedletailRaft.HardState(term: state.term, vote: state.vote, commit: stored.commit))

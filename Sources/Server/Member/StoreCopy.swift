@@ -35,8 +35,8 @@ package struct StoreCopy {
     }
   }
 
-  /// Replaces the batch's content with the copy, but keeps this member's ID, disk ID and store format. Returns the new
-  /// member table.
+  /// Replaces the batch's content with the copy, but keeps this member's ID and disk ID. Large rows become links
+  /// again. Returns the new member table.
   func write(to batch: WriteBatch, of store: Store, diskID: UInt64) throws -> MemberTable {
     guard words[StoreWord.clusterID] == batch.word(StoreWord.clusterID),
       StoreFormat(rawValue: words[StoreWord.format]) != nil,
@@ -46,7 +46,7 @@ package struct StoreCopy {
     }
     try batch.emptyTrees()
     let ids = try trees.map { try batch.openTree($0) }
-    let rows = RowConverter(to: store.format, store.geometry)
+    let rows = RowConverter(store.geometry)
     try forEachRecord { (tree, key, value) throws(DatabaseError) in
       if ids[tree] == store.log {
         try rows.convert(key, value) { (key, value) throws(DatabaseError) in try batch.append(store.log, key, value) }

@@ -17,7 +17,7 @@ extension Node {
 
   /// A missing database is created again, and gets a new base copy.
   static func openReplica(_ directory: DataDirectory, _ options: NodeOptions) throws(RecoveryError) -> OpenedReplica {
-    try SnapshotInstall(directory).finish()
+    SnapshotInstall(directory).removeUnfinishedFiles()
     var options = options
     let access = options.replica?.localAccess
     // Readers of an earlier start may still have the file open, and would exclude a writer that does not share it.
@@ -42,8 +42,8 @@ extension Node {
     _ directory: DataDirectory, _ options: NodeOptions, _ logger: Logger
   ) throws(RecoveryError) -> Recovered {
     let install = SnapshotInstall(directory)
-    try install.finish()
-    try directory.upgradeRestored()
+    install.removeUnfinishedFiles()
+    try directory.migrate()
     do throws(RecoveryError) { return try open(directory, options, logger) } catch {
       let log = LogOpener(directory, options.log, makeDevice: options.makeLogDevice)
       guard !options.forcesNewCluster, Rescue.isPossible(after: error, directory, options.cluster, log: log) else {
@@ -81,7 +81,6 @@ extension Node {
       metadata: [
         "applied": .number(recovered.start.index), "replayed": .number(recovered.replayed),
         "last": .number(recovered.opened.entries.lastIndex), "log": "\(recovered.opened.log.summary)",
-        "store-format": .number(recovered.store.format.rawValue),
       ])
     return recovered
   }
@@ -109,20 +108,12 @@ extension Node {
   private static func openStore(
     _ database: Database, _ directory: DataDirectory, _ options: NodeOptions
   ) throws(RecoveryError) -> Store {
-    // An earlier release's database may lack a format, if all its data is still in the WAL.
-    let isNew = !directory.identityFile.parts.contains(.tree) && database.durableWords[StoreWord.format] == 0
-    // The local readers of a replica may be of an earlier release.
-    let format = options.replica != nil ? .copies : options.storeFormat ?? (isNew ? .newest : .copies)
-    let store: Store
     do {
-      store = try Store.open(
-        database, identity: directory.identity, format: format, responseLimit: options.responseLimit,
+      return try Store.open(
+        database, identity: directory.identity, responseLimit: options.responseLimit,
         inlineLimit: options.inlineResponseLimit, reads: options.reads, isReplica: options.replica != nil)
     } catch {
       throw .store(error)
     }
-    guard store.format == format || !store.isReplica else { throw .store(.unknownFormat(store.format.rawValue)) }
-    guard store.format == options.storeFormat ?? store.format else { throw .formatTooNew(path: directory.databasePath) }
-    return store
   }
 }

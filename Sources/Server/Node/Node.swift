@@ -14,8 +14,6 @@ package struct NodeOptions: Sendable {
   /// The WAL's directory, if it is outside the data directory.
   package var walDirectory: String?
   package var database = DatabaseOptions()
-  /// Nil keeps the format of an existing directory, and gives a new member the newest.
-  package var storeFormat: StoreFormat?
   package var log = WALOptions()
   /// Replaces the WAL's device in tests.
   package var makeLogDevice: LogDeviceMaker?

@@ -9,30 +9,29 @@ import Testing
 @Suite struct CoreTests {
   @Test func aMemberCatchingUpServesOnlyStatusAndUnauthenticatedRequestsAndAVoterServesAll() {
     let served = MemberState.allCases.map { state in
-      RequestClass.allCases.filter { state.admission(of: $0, learnerReads: false) == .serve }
+      RequestClass.allCases.filter { state.admission(of: $0) == .serve }
     }
-    let withReads = RequestClass.allCases.filter { MemberState.learner.admission(of: $0, learnerReads: true) == .serve }
-    #expect(withReads == [.status, .snapshot, .local, .read])
     let expected: [MemberState: [RequestClass]] = [
       .joining: [.unauthenticated, .status], .rescuing: [.unauthenticated, .status],
-      .recovering: [.unauthenticated, .status], .learner: [.status, .snapshot, .local], .voter: RequestClass.allCases,
+      .recovering: [.unauthenticated, .status], .learner: [.status, .snapshot, .local, .read],
+      .voter: RequestClass.allCases,
       .denied: [.unauthenticated], .diverged: [.unauthenticated, .status, .snapshot, .other],
     ]
     #expect(served == MemberState.allCases.map { expected[$0] ?? [] })
   }
 
-  @Test func peersAgreeOnTheirHighestCommonProtocolVersion() {
-    let handshake = Handshake(
-      identity: StoreIdentity(clusterID: 1, memberID: 2), incarnation: 1, diskID: 1, origin: 5,
-      versions: PeerVersion.supported)
+  @Test func aPeerWithoutACommonProtocolVersionIsRejectedWithTheRemedy() {
+    let handshake = Handshake(identity: StoreIdentity(clusterID: 1, memberID: 2), incarnation: 1, diskID: 1, origin: 5)
     var hello = PeerHello(clusterID: 1, from: 3, to: 2)
-    #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .first)
-    hello.versions = 1...2
-    #expect(handshake.objection(to: hello, MemberTable()) == nil && handshake.version(with: hello) == .envelopes)
-    hello.origin = 6
+    for (versions, older) in [(1...1, 3), (1...3, 3), (1...4, nil), (4...5, nil), (5...9, 2)]
+      as [(ClosedRange<UInt8>, Int?)]
+    {
+      hello.versions = versions
+      let text = handshake.objection(to: hello, MemberTable())?.text
+      #expect(older.map { text?.contains("Member \($0) is too old: upgrade it") == true } ?? (text == nil))
+    }
+    (hello.versions, hello.origin) = (PeerHello.supportedVersions, 6)
     #expect(handshake.objection(to: hello, MemberTable())?.code == .otherOrigin)
-    hello.versions = 5...9
-    #expect(handshake.objection(to: hello, MemberTable())?.text.contains("no common peer protocol version") == true)
   }
 
   /// A ping that does not fit closes the connection, and the proposals before it are lost.
@@ -89,7 +88,7 @@ import Testing
     var (forwarding, effects) = (Forwarding(1), Effects())
     forwarding.follow(leader: 2, &effects)
     forwarding.add(request(rpc, MemberUpdateRequest(id: 3, peerURLs: third.peerURLs)), &effects)
-    _ = forwarding.dispatch(now_ns: 1, &effects) { _, _ in PeerRoute(connection: ConnectionID(9), version: .histories) }
+    _ = forwarding.dispatch(now_ns: 1, &effects) { _, _ in ConnectionID(9) }
     effects = Effects()
     forwarding.receive(
       PeerResponse(number: 1, status: StatusCode.ok.rawValue, body: response.encoded()), on: ConnectionID(9), before,

@@ -10,7 +10,7 @@ import Testing
   private func handshake(history: UInt64) -> Handshake {
     Handshake(
       identity: StoreIdentity(clusterID: 7, memberID: 1), incarnation: 1, diskID: 10, origin: 0,
-      versions: PeerVersion.supported, history: HistoryClaim(id: history))
+      history: HistoryClaim(id: history))
   }
 
   /// By member ID.
@@ -24,9 +24,9 @@ import Testing
   }
 
   /// From member 2.
-  private func hello(history: UInt64 = 0, disk: UInt64 = 20, version: PeerVersion = .histories) -> PeerHello {
+  private func hello(history: UInt64 = 0, disk: UInt64 = 20) -> PeerHello {
     var hello = PeerHello(clusterID: 7, from: 2, to: 1)
-    (hello.history.id, hello.diskID, hello.versions) = (history, disk, 1...version.rawValue)
+    (hello.history.id, hello.diskID) = (history, disk)
     return hello
   }
 
@@ -39,10 +39,9 @@ import Testing
     }
   }
 
-  @Test func anUnknownPeerMustPresentTheClusterHistoryIDUnlessItRunsAnOlderRelease() {
+  @Test func anUnknownPeerMustPresentTheClusterHistoryID() {
     let (handshake, table) = (handshake(history: 5), table(disks: [1: 10, 3: 30]))
     #expect(handshake.objection(to: hello(history: 5), table) == nil)
-    #expect(handshake.objection(to: hello(version: .envelopes), table) == nil)
     #expect(handshake.objection(to: hello(), table)?.code == .other)
   }
 
@@ -66,9 +65,8 @@ import Testing
     #expect(!handshake(history: 5).isSuperseded(by: hello, alone))
   }
 
-  @Test func aPeerRejectionNamesItsSendersClusterHistoryAndDiskIDUnlessThePeerIsTooOld() throws {
+  @Test func aPeerRejectionNamesItsSendersClusterHistoryAndDiskID() throws {
     let plain = PeerRejection(.removed, "gone")
-    #expect(handshake(history: 5).signed(plain, for: hello(version: .envelopes)) == plain)
     let signed = PeerMessage.rejection(handshake(history: 5).signed(plain, for: hello()))
     var bytes: [UInt8] = []
     signed.write(to: &bytes)

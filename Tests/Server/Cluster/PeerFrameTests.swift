@@ -57,20 +57,19 @@ import Testing
     return out
   }
 
-  /// Release 0.2.0 ignores the bytes after the members, and sends none.
-  @Test func versionFieldsInThePeerHandshakeStayCompatibleWithOlderReleases() throws {
-    var old = PeerHello(clusterID: 1, from: 2, to: 3)
-    (old.channel, old.incarnation, old.diskID, old.members) = (.data, 4, 5, [6, 7])
-    var new = old
-    (new.versions, new.origin) = (1...2, 9)
-    let (oldBytes, newBytes) = (bytes(.hello(old)), bytes(.hello(new)))
-    #expect(oldBytes.count == 47 && newBytes.starts(with: oldBytes))
-    #expect(try PeerMessage(.hello, oldBytes[...]) == .hello(old))
-    #expect(try PeerMessage(.hello, (newBytes + [1, 2, 3])[...]) == .hello(new))
-    for count in 0..<newBytes.count where count != oldBytes.count {
-      #expect(throws: PeerError.self) { try PeerMessage(.hello, newBytes[..<count]) }
+  @Test func aHelloMayEndAfterItsMembersOrItsOriginAndHaveFurtherFields() throws {
+    var hello = PeerHello(clusterID: 1, from: 2, to: 3)
+    (hello.channel, hello.incarnation, hello.diskID, hello.members) = (.data, 4, 5, [6, 7])
+    var first = hello
+    (first.versions, hello.origin) = (1...1, 9)
+    let whole = bytes(.hello(hello))
+    #expect(try PeerMessage(.hello, whole[..<47]) == .hello(first))
+    #expect(try PeerMessage(.hello, whole[..<57]) == .hello(hello))
+    #expect(try PeerMessage(.hello, (whole + [1, 2, 3])[...]) == .hello(hello))
+    for count in 0..<whole.count where count != 47 && count != 57 {
+      #expect(throws: PeerError.self) { try PeerMessage(.hello, whole[..<count]) }
     }
-    #expect(throws: PeerError.self) { try PeerMessage(.hello, (oldBytes + [2, 1] + newBytes.suffix(8))[...]) }
+    #expect(throws: PeerError.self) { try PeerMessage(.hello, whole[..<47] + [2, 1] + whole[49...]) }
   }
 
   @Test func theFramesOfReadsAreUnchangedByEncodingAndRejectTruncation() throws {
@@ -95,7 +94,7 @@ import Testing
 
   @Test func aForwardedRequestCarriesTheIdentityOfItsCaller() throws {
     var request = PeerRequest(number: 7, .memberRemove, [8, 1])
-    #expect(bytes(.request(request)).count == 18, "the form of release 0.2.0")
+    #expect(bytes(.request(request)).count == 18, "without an envelope")
     for caller in [Proposer.nobody, .server, .user(Caller(.jwt, Array("ann".utf8), revision: 12))] {
       request.envelope = PeerRequest.Envelope(caller: caller, remaining_ns: 5)
       let whole = bytes(.request(request))

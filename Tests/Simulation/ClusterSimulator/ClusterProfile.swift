@@ -18,7 +18,6 @@ struct ClusterProfile {
   let backlogMax: Int
   let usesAuth: Bool
   /// Each process may speak any version of the peer protocol.
-  let mixesVersions: Bool
   /// Whether the run ends with `SimulatedCluster+Disasters.swift`. Never with a quota, which could reject that phase's
   /// writes.
   let hasDisasters: Bool
@@ -47,7 +46,6 @@ struct ClusterProfile {
     latency_ns = isDistant ? random.between(Int64(options.election_ns / 16)...Int64(options.election_ns / 8)) : 0
     backlogMax = random.pick([2_000, .max, .max])
     usesAuth = random.chance(perMille: 400)
-    mixesVersions = random.chance(perMille: 200)
     hasDisasters = random.chance(perMille: 600) && quotaBytes < 0 && settings.clocks == .bounded
     faults = Self.draw(weight: \Fault.weight, &random) + repeatElement(.reconfigure, count: 10)
     moments = Self.draw(weight: { $0 == Aim.Moment.confirmedReads ? 2 : 1 }, &random) + [.confirmedReads]

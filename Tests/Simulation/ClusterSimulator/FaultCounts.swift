@@ -2,7 +2,7 @@
 
 package struct FaultCounts: Sendable, Equatable {
   package enum Kind: Int, CaseIterable, Sendable {
-    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap, oldVersion, formatRaised
+    case powerCut, kill, crashBetweenEffects, gracefulStop, restart, interruptedBootstrap
     case partition, lopsidedPartition, clog, loss, dialFailure, bandwidthLimit, latency, heal, pause, skew
     case slowDisk, logError, shortLogWrite, fullLogDisk, treeError, fullTreeDisk, tornTail, overlappingWrite
     case logDamage, misdirectedLogWrite, treeDamage, misdirectedTreeWrite, wipedDisk, damageNoticed, logGivenUp
@@ -70,8 +70,6 @@ package struct FaultCounts: Sendable, Equatable {
       case .crashBetweenEffects: "crashes between effects"
       case .gracefulStop: "graceful stops"
       case .interruptedBootstrap: "interrupted bootstraps"
-      case .oldVersion: "starts with an earlier peer protocol"
-      case .formatRaised: "store formats raised"
       case .dialFailure: "one-way dial failures"
       case .bandwidthLimit: "bandwidth limits"
       case .latency: "runs with lasting latency"

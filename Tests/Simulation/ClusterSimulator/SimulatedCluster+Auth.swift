@@ -88,7 +88,7 @@ extension SimulatedCluster {
     request.caller = caller
     request.onResponse = { [unowned self, since = auth.acknowledgedIndex] response in
       // Version 1 of the peer protocol does not carry the caller.
-      guard response.error == nil, !profile.mixesVersions, !auth.mayHavePermitted(caller, since: since),
+      guard response.error == nil, !auth.mayHavePermitted(caller, since: since),
         leader().map(isAheadOfOracle) != true
       else { return }
       throw Violation("a request through \(member) succeeded that the auth state since entry \(since) forbids")

@@ -39,7 +39,7 @@ extension SimulatedCluster {
     guard isCorruption(error), member.isLogDamaged || member.isTreeDamaged else { return false }
     note("\(member) detected that its \(member.isLogDamaged ? "log" : "tree") is corrupt")
     faults[.damageNoticed] += 1
-    // A member that only earlier releases have run may not know that it has peers.
+    // A member without a history file may not know that it has peers.
     let isLost = if case RecoveryError.treeLost = error { true } else { false }
     member.condition = member.isLogDamaged || isLost ? .withoutLog : .withoutTree
     stop(member, powerCut: false)

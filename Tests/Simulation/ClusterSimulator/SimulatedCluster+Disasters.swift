@@ -19,10 +19,6 @@ extension SimulatedCluster {
     }
     disaster = Disaster(current: first, initialMembers: Array(members.prefix(profile.initialMembers)))
     phase = .hostile
-    // Histories are protected only once all members are upgraded.
-    for member in members where member.process.map({ $0.versions != options.versions }) == true {
-      stop(member, powerCut: false)
-    }
     repeatStep(every: 5_000_000...40_000_000) { try $0.writeAnywhere() }
     repeatStep(every: 50_000_000...100_000_000) { try $0.tendClusters() }
     repeatStep(every: 100_000_000...500_000_000) { try $0.disturb() }

@@ -155,11 +155,8 @@ extension SimulatedCluster {
       throw Violation("a frame is not whole")
     }
     let message = try PeerMessage(frame.kind, bytes[frame.body])
-    guard let process = socket.member.process else { return try completeProbe(message, socket.member) }
+    guard socket.member.process != nil else { return try completeProbe(message, socket.member) }
     try checkHistories(of: message, from: sockets[number ^ 1], to: socket)
-    guard process.versions.upperBound >= message.version.rawValue else {
-      throw Violation("\(socket.member) received a frame of a protocol version that it does not speak")
-    }
     if case .rejection = message { noteRejection(by: sockets[number ^ 1].member, of: socket.member) }
     post(.received(connection, message), to: socket.member)
   }
@@ -191,18 +188,5 @@ extension SimulatedCluster {
       throw Violation("\(member) was given another member's ID")
     }
     if member.condition == .sound, !member.isWiped { try start(member, joined: invitation) }
-  }
-}
-
-extension PeerMessage {
-  /// S4: the version that has introduced its encoding.
-  fileprivate var version: PeerVersion {
-    switch self {
-    case .readQuery, .readResponse, .leaseOffer, .leaseReply: .directReads
-    case .request(let request) where request.term != nil: .directReads
-    case .request(let request) where request.envelope != nil: .envelopes
-    case .raft(let message) where message.remaining_ns != nil: .envelopes
-    default: .first
-    }
   }
 }

@@ -71,16 +71,13 @@ extension SimulatedCluster {
     guard let directory = member.directory else { return }
     // Concurrent writes complete in any order.
     var order = random.fork()
-    var choice = order
     member.log.chooseCompletion = { order.below($0) }
     member.log.isEager = { [unowned member] in
       guard let process = member.process, process.writes.completed > 0 else { return false }
       process.writes.completed -= 1
       return true
     }
-    let tree = try TreeStack(
-      member.pages, directory.identityFile, format: choice.chance(perMille: 350) ? .links : .copies)
-    if 1..<tree.store.format.rawValue ~= tree.database.durableWords[StoreWord.format] { faults[.formatRaised] += 1 }
+    let tree = try TreeStack(member.pages, directory.identityFile)
     var runs: [AppliedRun] = []
     var recovery = Recovery(directory, tree.store, plan) { [unowned self] in note($0, of: member) }
     (recovery.logOptions, recovery.catchUpEntries) = (SimulatedMember.logOptions, options.catchUpEntries)
@@ -129,13 +126,9 @@ extension SimulatedCluster {
   private func drawFlags(of member: SimulatedMember) -> ConsensusOptions {
     member.clock.suspend(for_ns: 0, at: now_ns)
     if let scripted = member.scriptedOptions { return scripted }
-    var own = hasWorkload && disaster == nil ? profile.processOptions(&random) : options
+    let own = hasWorkload && disaster == nil ? profile.processOptions(&random) : options
     if hasWorkload, isHostile, disaster == nil, profile.variesFlags {
       member.clock.setRate(perMille: random.between(slowestClockPerMille...1000), at: now_ns)
-    }
-    if profile.mixesVersions, disaster == nil, random.chance(perMille: 500) {
-      own.versions = PeerVersion.first.rawValue...random.pick([PeerVersion.first, .envelopes, .histories]).rawValue
-      faults[.oldVersion] += 1
     }
     return own
   }

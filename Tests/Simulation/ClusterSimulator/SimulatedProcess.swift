@@ -60,14 +60,13 @@ final class SimulatedProcess {
   let runner: MemberRunner
   let apply: ApplyRunner
   let hub: WatchHub
-  let versions: ClosedRange<UInt8>
   let readLeases: ReadLeaseMode
   var authorizer: Authorizer
   var status: NodeStatus { inbox.status }
   var node: RaftNode { runner.core.node }
 
   func admission(of request: RequestClass) -> Admission {
-    status.state.admission(of: request, learnerReads: status.learnerReads.load(ordering: .relaxed))
+    status.state.admission(of: request)
   }
 
   // The consensus thread.
@@ -126,7 +125,7 @@ final class SimulatedProcess {
     now: Instant, log: @escaping (LogRecord) -> Void
   ) throws(RecoveryError) {
     readLeases = options.readLeases
-    (self.tree, versions, startTerm) = (tree, options.versions, recovered.opened.entries.hardState.term)
+    (self.tree, startTerm) = (tree, recovered.opened.entries.hardState.term)
     let status = try NodeStatus(recovered, options)
     inbox = MemberInbox(
       recovered, status, options, clock: { [signals] in signals.now_ns }, bootClock: { [signals] in signals.boot_ns },

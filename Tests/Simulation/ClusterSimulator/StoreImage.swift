@@ -13,7 +13,6 @@ struct StoreImage {
 
   /// Like a snapshot, an image has format 1.
   init(_ view: SnapshotView, _ store: Store) throws {
-    let rows = RowConverter(to: .copies, store.geometry)
     var out: [UInt8] = []
     func append(_ field: some Collection<UInt8>) { out += [UInt8](number: UInt64(field.count)).suffix(2) + field }
     func append(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
@@ -29,7 +28,14 @@ struct StoreImage {
       var isValid = try cursor.first()
       while isValid {
         let (key, value) = try cursor.entry
-        if name == RowConverter.treeName { rows.convert(key, value, append) } else { append(key, value) }
+        if name == RowConverter.treeName {
+          var row: [UInt8] = []
+          let length = RowConverter.unlink(key, into: &row)
+          append(row[..<length])
+          append(row[length...] + value)
+        } else {
+          append(key, value)
+        }
         isValid = try cursor.next()
       }
       // An empty field ends the tree, because no key is empty.

@@ -14,7 +14,7 @@ final class TreeStack {
   let store: Store
   private let reader: ReaderHandle
 
-  init(_ pages: SimulatedPageStore, _ file: IdentityFile, format: StoreFormat = .copies) throws {
+  init(_ pages: SimulatedPageStore, _ file: IdentityFile) throws {
     var options = DatabaseOptions()
     (options.membarrier, options.readersMax, options.savesAtClose) = (false, 8, false)
     options.mustExist = file.parts.contains(.tree)
@@ -25,7 +25,7 @@ final class TreeStack {
     }
     database.useRegions(of: 4)
     do {
-      (store, reader) = (try Store.open(database, identity: file.store, format: format), try database.makeReader())
+      (store, reader) = (try Store.open(database, identity: file.store), try database.makeReader())
     } catch {
       database.close()
       throw error

@@ -36,7 +36,7 @@ final class InteractionRig: ScriptRig {
     switch line.command {
     case "_breakpoint": break
     case "add-nodes": try addNodes(arguments)
-    case "campaign": try first(arguments).raft.campaign(regardsLeases: false)
+    case "campaign": try first(arguments).raft.campaign()
     case "compact": try compact(arguments)
     case "deliver-msgs": try deliver(arguments)
     case "forget-leader": try first(arguments).raft.forgetLeader()

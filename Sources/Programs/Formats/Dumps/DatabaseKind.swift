@@ -29,7 +29,7 @@ package enum DatabaseKind: CaseIterable, Sendable {
 
   // MARK: Names
 
-  /// Only the oldest suffix ends in a zero byte, which release 0.6.0 takes for `dupsort`.
+  /// A name that ends in a zero byte means `dupsort`, so no other suffix may.
   private var suffix: String {
     switch self {
     case .plain: ""

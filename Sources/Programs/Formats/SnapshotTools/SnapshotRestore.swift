@@ -20,7 +20,6 @@ package struct RestoreOptions: Sendable {
   package var log: String?
   /// The restored member and its initial cluster.
   package var cluster = ClusterPlan()
-  package var format = StoreFormat.newest
 
   package init() {}
 
@@ -130,7 +129,7 @@ package enum SnapshotRestore {
         check: StoreValidator.entryCheck,
         filter: { (tree, key, value, loader) throws(SnapshotError) in
           guard tree == log else { return try loader.add(tree: tree, key, value) }
-          try RowConverter(to: options.format, loader.geometry).convert(key, value) {
+          try RowConverter(loader.geometry).convert(key, value) {
             (key, value) throws(SnapshotError) in
             try loader.add(tree: tree, key, value)
           }
@@ -150,7 +149,7 @@ package enum SnapshotRestore {
       if !options.skipsHashCheck { try EtcdSnapshot.checkDigest(snapshot) }
       source = try EtcdSnapshot(snapshot)
     } catch { throw .snapshot(error) }
-    let work = try EtcdImport(source, to: database, identity, options.format, progress)
+    let work = try EtcdImport(source, to: database, identity, progress)
     try work.run(options)
     return work.revision
   }
@@ -160,7 +159,7 @@ package enum SnapshotRestore {
     var words = found
     words[StoreWord.clusterID] = identity.clusterID
     words[StoreWord.memberID] = identity.memberID
-    words[StoreWord.format] = options.format.rawValue
+    words[StoreWord.format] = StoreFormat.newest.rawValue
     words[StoreWord.appliedIndex] = 0
     words[StoreWord.appliedTerm] = 0
     if options.revisionBump > 0 {

@@ -208,17 +208,6 @@ extension FlagTable {
       Flag(
         "checkpoint-mib", integer: \.node.checkpoint.bytes, in: 1...1 << 20, unit: 1 << 20,
         "Maximum MiB of writes between checkpoints."),
-      Flag(
-        "store-format", .text, "auto",
-        "Format of this member's history: 1, 2 or auto. Format 2 writes large values once, but releases before 0.6.0 "
-          + "cannot open it. auto keeps an existing directory's format, and gives a new one format 2.",
-        traits: .memberOnly
-      ) { text, options throws(FlagError) in
-        options.node.storeFormat = UInt64(text).flatMap(StoreFormat.init(rawValue:))
-        guard options.node.storeFormat != nil || text == "auto" else {
-          throw FlagError(description: "--store-format is one of auto, 1, 2, not '\(text)'")
-        }
-      },
       // With more than 100% slack, the file would qualify for shrinking.
       Flag(
         "experimental-backend-slack-percent", integer: \.slackPercent, in: 0...100,
@@ -274,7 +263,7 @@ extension FlagTable {
         "experimental-log-retention-mib", integer: \.node.consensus.retainedBytes, in: 0...1 << 16, unit: 1 << 20,
         "MiB of WAL that the leader retains for lagging followers. "
           + "A follower that needs older entries receives a snapshot."),
-      .readLeases, .leaseReads,
+      .readLeases,
       Flag(
         "experimental-scrub-rate", integer: \.node.scrub.rate_mib, in: 0...1 << 20,
         "MiB per second at which the database is verified on disk, at most once an hour. 0 disables the scrub."),
@@ -360,8 +349,6 @@ extension Flag {
     "none, leader or all. Set leader on all members to let the leader serve linearizable reads without a round trip. "
       + "With all, this member does so as a follower or learner too, and writes wait for it. "
       + "The members' clock rates must then differ by less than 10%.")
-  static let leaseReads = Flag(
-    "experimental-lease-reads", .boolean, "false", "The same as --read-leases=leader, unless --read-leases is given.")
   static let maxClientBufferBytes = Flag(
     "max-client-buffer-bytes", integer: \.clientBufferBytes, in: 1 << 20...1 << 40,
     standard: "a sixteenth of the memory, 16 MiB to 512 MiB, and at least 6 times --max-request-bytes",

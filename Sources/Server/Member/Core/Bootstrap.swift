@@ -66,7 +66,7 @@ package struct Bootstrap {
           + "member add, or correct --initial-advertise-peer-urls")
     }
     // A disk ID or client URLs show that the member has started before. A name does not, because initial members have
-    // one from the bootstrap. The disk ID alone is not enough, because release 0.3.0 lists none.
+    // one from the bootstrap.
     guard own.diskID == 0, own.member.clientURLs.isEmpty else {
       throw PeerError(
         "member \(hex(own.member.id)) has started before, but its data directory is empty: remove the member, and add "

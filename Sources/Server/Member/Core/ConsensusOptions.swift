@@ -31,7 +31,6 @@ package struct ConsensusOptions: Sendable {
   package var messagesInFlightMax = 256
   package var uncommittedBytesMax: UInt64 = 256 << 20
   package var snapshotChunkBytes = 256 << 10
-  package var versions = PeerVersion.supported
   package var leases = LeaseOptions()
 
   package init() {}

@@ -46,7 +46,7 @@ struct Forwarding {
 
   /// Sends the requests that have a route. Returns those that this member must execute, because it has become the
   /// leader.
-  mutating func dispatch(now_ns: UInt64, _ effects: inout Effects, route: (NodeID, PeerHello.Channel) -> PeerRoute?)
+  mutating func dispatch(now_ns: UInt64, _ effects: inout Effects, route: (NodeID, PeerHello.Channel) -> ConnectionID?)
     -> [MemberRequest]
   {
     var own: [MemberRequest] = []
@@ -68,17 +68,15 @@ struct Forwarding {
   }
 
   private mutating func send(
-    _ request: MemberRequest, to member: NodeID, _ route: PeerRoute, _ now_ns: UInt64, _ effects: inout Effects
+    _ request: MemberRequest, to member: NodeID, _ connection: ConnectionID, _ now_ns: UInt64, _ effects: inout Effects
   ) {
     lastNumber += 1
     var message = PeerRequest(number: lastNumber, request.rpc, request.body)
-    if route.version >= .envelopes || mutant(.envelopeForOldPeer) {
-      let caller = mutant(.forwardsWithoutCaller) ? .server : request.caller
-      message.envelope = PeerRequest.Envelope(caller: caller, remaining_ns: request.deadline_ns - now_ns)
-    }
-    if request.isAboutLease, route.version >= .directReads { message.term = term }
-    effects.send(.request(message), on: route.connection)
-    sent[lastNumber] = Sent(request: request, member: member, connection: route.connection)
+    let caller = mutant(.forwardsWithoutCaller) ? .server : request.caller
+    message.envelope = PeerRequest.Envelope(caller: caller, remaining_ns: request.deadline_ns - now_ns)
+    if request.isAboutLease { message.term = term }
+    effects.send(.request(message), on: connection)
+    sent[lastNumber] = Sent(request: request, member: member, connection: connection)
   }
 
   /// Passes a peer's response to the client. The response to a membership change is held until this member has applied

@@ -15,29 +15,21 @@ struct Handshake {
   let diskID: UInt64
   /// See `PeerHello.origin`.
   let origin: UInt64
-  let versions: ClosedRange<UInt8>
   var history = HistoryClaim()
 
   /// With a table, the hello lists its members.
   func hello(to peer: NodeID, _ channel: PeerHello.Channel, members table: MemberTable?) -> PeerHello {
     var hello = PeerHello(clusterID: identity.clusterID, from: identity.memberID, to: peer)
     (hello.channel, hello.incarnation, hello.diskID) = (channel, incarnation, diskID)
-    (hello.versions, hello.origin, hello.history) = (versions, origin, history)
+    (hello.origin, hello.history) = (origin, history)
     if let table { hello.listed = table.listed }
     return hello
-  }
-
-  /// The highest version that both sides speak.
-  func version(with hello: PeerHello) -> PeerVersion {
-    PeerVersion(rawValue: min(versions.upperBound, hello.versions.upperBound)) ?? .first
   }
 
   /// Adds this member's hello, from which the rejected peer can tell whether the rejection comes from its own history.
   func signed(_ rejection: PeerRejection, for rejected: PeerHello) -> PeerRejection {
     var rejection = rejection
-    if version(with: rejected) >= .histories {
-      rejection.sender = hello(to: rejected.from, rejected.channel, members: nil)
-    }
+    rejection.sender = hello(to: rejected.from, rejected.channel, members: nil)
     return rejection
   }
 
@@ -54,11 +46,14 @@ struct Handshake {
     guard hello.to == identity.memberID else {
       return PeerRejection(.other, "member ID mismatch: the peer URL belongs to another member")
     }
+    let versions = PeerHello.supportedVersions
     guard hello.versions.overlaps(versions) else {
+      let older = hello.versions.upperBound < versions.lowerBound ? hello.from : identity.memberID
       return PeerRejection(
         .other,
         "no common peer protocol version: \(hex(hello.from)) speaks \(hello.versions), and \(hex(identity.memberID)) "
-          + "speaks \(versions). Upgrade one release at a time")
+          + "speaks \(versions). Member \(hex(older)) is too old: upgrade it to the previous release first, or stop all "
+          + "members and upgrade them together")
     }
     return objection(toHistory: hello) ?? objection(toMember: hello, table)
   }
@@ -91,7 +86,7 @@ struct Handshake {
     guard let known = table[hello.from] else {
       // Reject an unknown peer only if it cannot be a new member. The only voter knows all members, but any other
       // member may not have applied the addition yet. A new member would also have inherited this history's ID.
-      let lacksHistory = history.id != 0 && hello.knowsHistories && hello.history.id == 0
+      let lacksHistory = history.id != 0 && hello.history.id == 0
       guard table.config.isAlone(identity.memberID) || lacksHistory else { return nil }
       return PeerRejection(.other, "not a member of this cluster: add it with needletailctl member add")
     }
@@ -116,7 +111,7 @@ struct Handshake {
 
   // MARK: Other histories
 
-  /// `hello` is nil for a release that does not sign its rejections.
+  /// `hello` is nil for a rejection that is not signed.
   func historyMatch(of peer: NodeID, _ hello: PeerHello?, _ table: MemberTable) -> HistoryMatch {
     let disk = table[peer]?.diskID ?? 0
     guard let hello else { return disk == 0 ? .unproven : .own }
@@ -133,6 +128,6 @@ struct Handshake {
     else { return false }
     let listed = MemberTable(listed: hello.listed)
     guard listed[hello.from] != nil, let own = listed[id] else { return false }
-    return own.diskID != 0 || version(with: hello) < .histories
+    return own.diskID != 0
   }
 }

@@ -4,7 +4,7 @@
 // Such a member follows no earlier leader, so no second ID can exist. The other members inherit the ID. A member announces it only
 // when it is durable.
 //
-// The ID is not a log entry, because a member would miss it if it applied that entry under release 0.3.0 or received a snapshot.
+// The ID is not a log entry, because a member would miss it if it received a snapshot.
 import NeedletailRaft
 
 struct History {
@@ -21,16 +21,13 @@ struct History {
     wanted = record
   }
 
-  /// Whether this member's protocol version has histories. Only the simulator runs members with an earlier version.
-  private var isSupported: Bool { options.versions.upperBound >= PeerVersion.histories.rawValue }
-
-  var needsID: Bool { wanted.id == 0 && isSupported }
+  var needsID: Bool { wanted.id == 0 }
   var isForced: Bool { wanted.isForced }
   var isDiverged: Bool { wanted.isDiverged }
   var lastKnownMembers: [MemberRecord] { wanted.members }
 
   func claim(appliedTerm: UInt64) -> HistoryClaim {
-    isSupported ? HistoryClaim(id: durable.id, term: needsID ? appliedTerm : 0) : HistoryClaim()
+    HistoryClaim(id: durable.id, term: needsID ? appliedTerm : 0)
   }
 
   // MARK: Changes
@@ -47,7 +44,7 @@ struct History {
   }
 
   mutating func follow(_ table: MemberTable) {
-    guard isSupported, !table.records.isEmpty else { return }
+    guard !table.records.isEmpty else { return }
     wanted.members = table.records.count > 1 ? table.listed : []
     schedule()
   }

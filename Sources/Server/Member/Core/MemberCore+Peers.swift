@@ -102,7 +102,7 @@ extension MemberCore {
         sendFailed(message, &effects)
         continue
       }
-      if message.type == .propose, peers.route(to: message.to, .data)?.version ?? .first >= .envelopes {
+      if message.type == .propose {
         message.remaining_ns = proposals.deadline_ns(of: message.entries).map { $0 - min($0, now_ns) }
       }
       effects.send(.raft(message), on: connection)

@@ -76,7 +76,7 @@ extension MemberCore {
     let head = readLeases.nextOffer(floor: grants.floor, now: now)
     var offers: [(ConnectionID, LeaseOffer)] = []
     for id in recipients {
-      guard let connection = peers.readConnection(to: id) else { continue }
+      guard let connection = peers.route(to: id, .control) else { continue }
       let grant = grants.grant(to: id, head, end_ns: limit_ns(id))
       if grant != nil { readLeases.withholdVote(until_ns: grants.end_ns(of: id)) }
       offers.append((connection, LeaseOffer(head: head, grant: grant)))
@@ -138,6 +138,5 @@ extension MemberCore {
     let standing = node.standing
     heldLease.follow(
       committed: standing.committed, roundTrip_ns: peers.roundTrip_ns(to: standing.leader), now_ns: now_ns)
-    if let route = peers.route(to: standing.leader, .control) { learnerReads = route.version >= .directReads }
   }
 }

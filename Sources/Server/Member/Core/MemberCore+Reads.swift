@@ -23,7 +23,7 @@ extension MemberCore {
     case .wanted where standing.role == .follower:
       let isAsked = directReads.ask(
         round: round, leader: standing.leader, node.readStanding, now_ns: now_ns,
-        route: { [peers] in peers.readConnection(to: $0) }, &effects)
+        route: { [peers] in peers.route(to: $0, .control) }, &effects)
       if isAsked { return }
     case .wanted: break
     // A dead connection is closed by the end of the pause.
@@ -45,7 +45,7 @@ extension MemberCore {
     widened_ns = now_ns
     guard !mutant(.roundsStayNarrow) else { return }
     node.widenReadRound()
-    directReads.widen(route: { [peers] in peers.readConnection(to: $0) }, &effects)
+    directReads.widen(route: { [peers] in peers.route(to: $0, .control) }, &effects)
   }
 
   mutating func nextReadDeadline_ns() -> UInt64? {

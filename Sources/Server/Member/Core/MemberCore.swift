@@ -53,9 +53,6 @@ package struct MemberCore: ~Copyable {
   /// The last ticket of a `grantReads` effect.
   var grantedTicket: UInt64 = 0
   var unsentReply: (ConnectionID, LeaseReply)?
-  /// As a learner, this member serves linearizable reads. An only voter before release 0.7.0 does not wait for its commit
-  /// index, so it could return an older value after a learner has returned a newer one.
-  var learnerReads: Bool
   var published: MemberView?
   /// The last turn has left work that Raft has not seen.
   var needsTurn = true
@@ -81,7 +78,6 @@ package struct MemberCore: ~Copyable {
       identity.memberID, incarnation: incarnation, options, recorded_ns: node.termFile.withholding_ns, now: now)
     grants = ReadGrants(options)
     heldLease = HeldLease(incarnation: incarnation, options, now: now)
-    learnerReads = heldLease.isEnabled
     forwarding = Forwarding(identity.memberID)
     membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
     leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)
@@ -90,7 +86,7 @@ package struct MemberCore: ~Copyable {
     retention = Retention(options)
     let handshake = Handshake(
       identity: identity, incarnation: incarnation, diskID: recovered.ownRecord.diskID, origin: recovered.origin,
-      versions: options.versions, history: history.claim(appliedTerm: 0))
+      history: history.claim(appliedTerm: 0))
     peers = PeerTable(handshake, options, seed: seed)
     store = (recovered.applied, summary.applied.term, summary.revision, summary.isAuthEnabled, !recovered.rest.isEmpty)
     node.abstains = firstContact.isWaiting

@@ -103,8 +103,6 @@ package struct MemberView: Equatable {
   var leader: NodeID
   var isLeaderless: Bool
   var isLearner: Bool
-  /// See `MemberCore.learnerReads`.
-  var learnerReads = false
   var isSoleVoter: Bool
   /// See `ReadPath.onlyMember`.
   var isOnlyMember = false

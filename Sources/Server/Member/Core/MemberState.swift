@@ -39,14 +39,13 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
     }
   }
 
-  /// See `MemberCore.learnerReads`.
-  package func admission(of request: RequestClass, learnerReads: Bool) -> Admission {
+  package func admission(of request: RequestClass) -> Admission {
     switch self {
     case .bootstrapping: .reject(.catchingUp)
     case .joining, .rescuing, .recovering:
       request == .unauthenticated || request == .status ? .serve : .wait(.catchingUp)
     case .learner:
-      request == .local || request == .snapshot || request == .status || (request == .read && learnerReads)
+      request == .local || request == .snapshot || request == .status || request == .read
         ? .serve : .reject(.notForLearners)
     case .diverged: request == .local || request == .read || request == .otherOnKeys ? .reject(.corrupt) : .serve
     case .voter: .serve

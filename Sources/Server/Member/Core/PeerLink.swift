@@ -21,7 +21,6 @@ struct PeerLink {
   var announcedURLs: [String] = []
   /// Indexed by `PeerHello.Channel`.
   private(set) var lines = [Line(), Line()]
-  var version = PeerVersion.first
   /// The time since which both lines have been open.
   private(set) var activeSince_ns: UInt64?
   /// The time since which the control line has been closed.
@@ -90,12 +89,6 @@ struct PeerLink {
 
   /// Cancels the dial backoff. Called when the peer has connected to this member, which shows that it is up.
   mutating func dialSoon() { for i in lines.indices { lines[i].pause_ns = 0 } }
-}
-
-/// The connection and protocol version for requests to a peer.
-struct PeerRoute {
-  let connection: ConnectionID
-  let version: PeerVersion
 }
 
 /// The members that this one is connected to, at one moment. Every set includes the member itself.

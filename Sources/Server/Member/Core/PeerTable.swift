@@ -49,24 +49,18 @@ struct PeerTable {
   // MARK: Queries
 
   func connection(for message: Message) -> ConnectionID? {
-    link(to: message.to).flatMap { links[$0].connection(PeerLink.channel(of: message)) }
+    route(to: message.to, PeerLink.channel(of: message))
   }
 
-  func route(to peer: NodeID, _ channel: PeerHello.Channel) -> PeerRoute? {
-    guard let i = link(to: peer), let connection = links[i].connection(channel) else { return nil }
-    return PeerRoute(connection: connection, version: links[i].version)
-  }
-
-  /// The control connection, if the peer knows the frames of direct reads and read leases.
-  func readConnection(to peer: NodeID) -> ConnectionID? {
-    link(to: peer).flatMap { links[$0].version >= .directReads ? links[$0].connection(.control) : nil }
+  func route(to peer: NodeID, _ channel: PeerHello.Channel) -> ConnectionID? {
+    link(to: peer).flatMap { links[$0].connection(channel) }
   }
 
   var ids: [NodeID] { links.map(\.peer) }
 
   /// Of the last ping on the control connection. 0 if there has been none.
   func roundTrip_ns(to peer: NodeID) -> UInt64 {
-    route(to: peer, .control).flatMap { session($0.connection) }.map { sessions[$0].roundTrip_ns } ?? 0
+    route(to: peer, .control).flatMap(session).map { sessions[$0].roundTrip_ns } ?? 0
   }
 
   func peer(on connection: ConnectionID) -> NodeID? { session(connection).map { sessions[$0].peer } }
@@ -110,7 +104,7 @@ struct PeerTable {
   /// The peer's latest hello on the control connection that this member has dialed. Only a dialer receives updated
   /// hellos.
   private func hello(of peer: NodeID) -> PeerHello? {
-    link(to: peer).flatMap { links[$0].connection(.control) }.flatMap(session).flatMap { sessions[$0].hello }
+    route(to: peer, .control).flatMap(session).flatMap { sessions[$0].hello }
   }
 
   /// The history ID announced by the leader, or by a peer whose disk ID matches the published one.
@@ -137,7 +131,7 @@ struct PeerTable {
       guard session.phase == .open, let hello = session.hello else { continue }
       if handshake.contradicts(hello.history) {
         close(session.id, why: handshake.otherHistory(session.peer).text, now_ns, &effects)
-      } else if session.line == nil, handshake.version(with: hello) >= .histories {
+      } else if session.line == nil {
         effects.send(.hello(handshake.hello(to: session.peer, hello.channel, members: nil)), on: session.id)
       }
     }
@@ -286,7 +280,7 @@ struct PeerTable {
       if let ns = sessions[i].takePong(sent_ns, now_ns: now_ns) { effects.append(.record(.roundTrip(peer, ns: ns))) }
     case .hello(let hello) where !isOpen:
       return isDialed ? completeDial(i, hello, now_ns, &effects) : accept(i, hello, now_ns, &effects)
-    case .hello(let hello) where isDialed && hello.knowsHistories && hello.from == peer:
+    case .hello(let hello) where isDialed && hello.from == peer:
       sessions[i].hello = hello
       guard handshake.contradicts(hello.history) else { break }
       close(connection, why: handshake.otherHistory(peer).text, now_ns, &effects)
@@ -308,7 +302,6 @@ struct PeerTable {
     }
     guard let line = sessions[i].line, let link = link(to: line.peer) else { return nil }
     (sessions[i].phase, sessions[i].hello) = (.open, hello)
-    links[link].version = handshake.version(with: hello)
     effects.append(.peer(.accept(sessions[i].id, peer: line.peer)))
     guard links[link].opened(line.channel, now_ns: now_ns) else { return nil }
     effects.append(.record(.peerActive(line.peer, true)))

@@ -63,9 +63,9 @@ struct SnapshotTransfer {
     offered(by: next, now_ns: now_ns, &effects)
   }
 
-  mutating func request(now_ns: UInt64, _ effects: inout Effects, route: (NodeID) -> PeerRoute?) {
+  mutating func request(now_ns: UInt64, _ effects: inout Effects, route: (NodeID) -> ConnectionID?) {
     guard now_ns < stalled_ns else { return abort("no progress", now_ns, &effects) }
-    let current = route(source)?.connection
+    let current = route(source)
     if current != connection { download?.repeatInFlight() }
     connection = current
     guard let connection else { return }

@@ -186,7 +186,7 @@ extension DataDirectory {
     return file
   }
 
-  private static func holdsLog(_ path: String) -> Bool {
+  static func holdsLog(_ path: String) -> Bool {
     guard let directory = opendir(path) else { return false }
     defer { closedir(directory) }
     while let entry = readdir(directory) {
@@ -196,22 +196,6 @@ extension DataDirectory {
       if isSegment { return true }
     }
     return false
-  }
-
-  /// Records in the identity file that a directory restored by release 0.1.0 has no WAL yet, which that release did not
-  /// do. Such a directory is recognized by a database that was opened only once and has revisions but no applied entry.
-  /// Call this before the database is opened again, so that a killed start can be repeated.
-  package func upgradeRestored() throws(RecoveryError) {
-    guard identityFile.version == 1, !DataDirectory.holdsLog(logPath), access(databasePath, F_OK) == 0 else { return }
-    var options = DatabaseOptions()
-    options.readOnly = true
-    let database: Database
-    do { database = try Database.open(databasePath, options) } catch { return }
-    defer { database.close() }
-    let words = database.durableWords
-    guard database.lives == 1, words[StoreWord.appliedIndex] == 0, words[StoreWord.revision] > Store.firstRevision
-    else { return }
-    try save(parts: .tree)
   }
 
   /// Records that the database and the WAL exist on disk, and belong together. Neither is ever created again.
@@ -225,7 +209,7 @@ extension DataDirectory {
     }
   }
 
-  private func save(parts: IdentityFile.Parts) throws(RecoveryError) {
+  func save(parts: IdentityFile.Parts) throws(RecoveryError) {
     var file = identityFile
     (file.parts, file.version) = (parts, IdentityFile.version)
     try file.save(path + "/member")

@@ -48,17 +48,10 @@ package struct IdentityFile: Sendable {
     (self.store, self.logID, self.diskID, parts, version) = (store, logID, diskID, [], IdentityFile.version)
   }
 
-  /// Derives the log ID and the disk ID as release 0.1.0 did, whose store IDs were unique.
-  mutating func deriveVersion1IDs() {
-    logID = StoreID(high: store.clusterID, low: store.memberID)
-    diskID = max(1, store.clusterID ^ store.memberID)
-  }
-
   /// Whether the directory was created as a single-member cluster. A cluster's ID is a hash of its initial members' IDs, so the
-  /// identity records this decision atomically. Release 0.1.0 had random IDs and no clusters.
+  /// identity records this decision atomically.
   var beganAsSingleMember: Bool {
-    store.clusterID == MemberID.ofCluster([store.memberID])
-      || logID == StoreID(high: store.clusterID, low: store.memberID)
+    store.clusterID == MemberID.ofCluster([store.memberID]) || beganWithVersion1
   }
 }
 
@@ -88,9 +81,8 @@ extension IdentityFile {
     }
     store = StoreIdentity(clusterID: word(8), memberID: word(16))
     if version == 1 {
-      (logID, diskID) = (StoreID(high: 0, low: 0), 0)
+      (logID, diskID) = IdentityFile.idsOfVersion1(store)
       parts = .all
-      deriveVersion1IDs()
     } else {
       logID = StoreID(high: word(24), low: word(32))
       diskID = word(40)

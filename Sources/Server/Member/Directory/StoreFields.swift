@@ -4,7 +4,7 @@ import NeedletailMVCC
 import NeedletailSnapshot
 
 package enum StoreFields {
-  /// A server's snapshots have format 1, so that every release can read them.
+  /// A server's snapshots have format 1, whose rows do not depend on the page size.
   package static func prepare(_ header: inout SnapshotHeader) -> EntryRewrite? {
     header.store = describe(header.words)
     guard header.words[StoreWord.format] == StoreFormat.links.rawValue else { return nil }

@@ -2,8 +2,8 @@
 // format.
 //
 // A history is one sequence of committed entries. Bootstrap, restore and --force-new-cluster each begin one, and several can have
-// the same cluster ID and member IDs. The record is not in the database: release 0.3.0 rejects rows that it does not know, and a
-// member needs the record most when its database is lost.
+// the same cluster ID and member IDs. The record is not in the database, because a member needs it most when its
+// database is lost.
 import CNeedletail
 import NeedletailRaft
 
@@ -25,9 +25,9 @@ package struct HistoryRecord: Equatable, Sendable {
 
   package init() {}
 
-  /// Whether `table` has removed all other members that the record lists. Release 0.3.0, which does not update the
-  /// record, may then have forced a new cluster. A crash just after the removal of the last peer looks the same. That
-  /// peer is then rejected, but does not exit by itself.
+  /// Whether `table` has removed all other members that the record lists. A start with --force-new-cluster has
+  /// then crashed between saving the table and the record. A crash just after the removal of the last peer looks the
+  /// same. That peer is then rejected, but does not exit by itself.
   func isOutdated(by table: MemberTable, of own: NodeID) -> Bool {
     !members.isEmpty && members.allSatisfy { $0.member.id == own || table.removed.contains($0.member.id) }
   }

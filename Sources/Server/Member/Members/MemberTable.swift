@@ -7,7 +7,7 @@
 //   4                       u64 little-endian: the log begins after this entry, because the data did not come from it
 //   5                       u64 little-endian: the disk ID of the data directory that holds the database. Unlike
 //                           cluster and member IDs, it is unique
-//   6                       empty: the database is a placeholder, see `Rescue`. Release 0.3.0 treats it as corrupt
+//   6                       empty: the database is a placeholder, see `Rescue`
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMessages

@@ -141,13 +141,6 @@ package struct Recovery {
     let isTableDurable = isTableNew && !mutant(.joinNotDurable) ? try checkpointTable() : true
     if isTableDurable { try opened.createTermFile() }
     try directory.markComplete()
-    if rest.isEmpty { try checkpointRaisedFormat() }
-  }
-
-  /// One start with --store-format suffices, even if it ends in a crash. A full disk leaves that to a later checkpoint.
-  private func checkpointRaisedFormat() throws(RecoveryError) {
-    guard 1..<store.format.rawValue ~= store.database.durableWords[StoreWord.format] else { return }
-    do { try store.database.checkpoint() } catch .noSpace {} catch { throw .database(error) }
   }
 
   private var ownRecord: MemberRecord {
@@ -246,7 +239,7 @@ package struct Recovery {
   private func members() throws(RecoveryError) -> (table: MemberTable, isNew: Bool) {
     let found = try readTable()
     if found.diskID == diskID { return (found, false) }
-    // Release 0.1.0 had no table, and a restored table has no disk ID.
+    // A missing or restored table has no disk ID.
     guard found.diskID == 0 else {
       throw .badIdentity(
         path: directory.databasePath,

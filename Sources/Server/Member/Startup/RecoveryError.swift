@@ -43,8 +43,6 @@ package enum RecoveryError: Error, Equatable, Sendable {
   case superseded(path: String)
   /// --force-new-cluster on a member whose database is a placeholder.
   case rescueUnfinished(path: String)
-  /// --store-format asks for an older format than the store has.
-  case formatTooNew(path: String)
   /// A log entry that this release cannot apply.
   case badEntry(index: UInt64, why: String)
 }
@@ -124,9 +122,6 @@ extension RecoveryError: CustomStringConvertible {
     case .rescueUnfinished(let path):
       "\(path) has lost its database and has not received a peer's yet, so it holds no data. Use another member, or "
         + "restore a snapshot. If the database was corrupt, it was kept as member/db.damaged"
-    case .formatTooNew(let path):
-      "\(path) has store format 2, which --store-format cannot lower. Start without the flag, or convert the file: run "
-        + "`needletail db backup \(path) FILE` and `needletail db restore FILE NEW`, and move NEW to \(path)"
     case .badEntry(let index, let why):
       "entry \(index) of the write-ahead log cannot be applied: \(why). If a newer release wrote the entry, start that "
         + "release. Otherwise the data is corrupt. \(RecoveryError.remedy)"

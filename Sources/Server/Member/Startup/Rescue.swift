@@ -12,11 +12,7 @@ package enum Rescue {
     after error: RecoveryError, _ directory: any MemberDirectory, _ plan: ClusterPlan, log: LogOpener
   ) -> Bool {
     guard directory.identityFile.parts.contains(.tree) else { return false }
-    guard let history = directory.history else {
-      // Only release 0.3.0 or an earlier one has used the directory.
-      if case .treeLost = error, log.hasHadPeers { return true }
-      return error.isDatabaseFailure && plan.initialMembers.count > 1
-    }
+    guard let history = directory.history else { return isPossibleWithoutHistory(after: error, plan, log: log) }
     guard !history.members.isEmpty else { return false }
     switch error {
     // The database has lost its latest checkpoints.
@@ -26,8 +22,7 @@ package enum Rescue {
     }
   }
 
-  /// Turns a new database into a placeholder. It is durable on return. The lost format is unknown, so this one has
-  /// format 1, which still allows a rollback.
+  /// Turns a new database into a placeholder. It is durable on return.
   package static func mark(_ database: Database, _ file: IdentityFile) throws(RecoveryError) {
     do { _ = try Store.open(database, identity: file.store) } catch { throw .store(error) }
     try MemberTable.rewrite(database) { ($0.diskID, $0.awaitsRescue) = (file.diskID, true) }

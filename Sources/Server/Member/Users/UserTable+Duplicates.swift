@@ -1,6 +1,6 @@
 // Roles that hold several permissions for the same key range.
 //
-// etcd stores a repeated grant again when another range starts at the same key, and release 0.2.0 imported all copies.
+// etcd stores a repeated grant again when another range starts at the same key, and a stored table may have all copies of such an import.
 // A grant or revoke in the log changes only the first copy. That must stay so, because all releases must apply a log
 // alike. The member that receives the request therefore proposes additional revokes.
 import NeedletailMessages

@@ -1,21 +1,6 @@
 // The handshake between two members, and why one rejects the other.
 import NeedletailMessages
 
-/// What a member may send to a peer. Release 0.2.0 speaks `first`.
-package enum PeerVersion: UInt8, Comparable, Sendable {
-  case first = 1
-  /// Forwarded requests carry their caller, and forwarded requests and proposals their remaining time.
-  case envelopes = 2
-  /// Hellos name the sender's history and the members' disks, and a rejection carries its sender's hello.
-  case histories = 3
-  /// The frames of direct reads and of read leases, and the sender's term in forwarded requests about leases.
-  case directReads = 4
-
-  package static let supported = first.rawValue...directReads.rawValue
-
-  package static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
-}
-
 /// What a member announces of its history. See `History`.
 struct HistoryClaim: Equatable, Sendable {
   /// 0 if unknown.
@@ -24,8 +9,11 @@ struct HistoryClaim: Equatable, Sendable {
   var term: UInt64 = 0
 }
 
-/// Since `PeerVersion.histories`, the accepting side repeats its hello when `history` changes.
+/// The accepting side repeats its hello when `history` changes.
 package struct PeerHello: Equatable, Sendable {
+  /// The versions of the protocol that this release speaks. They must overlap with those of the previous release.
+  static var supportedVersions: ClosedRange<UInt8> { 4...4 }
+
   /// Messages that must not wait behind entries have their own connection.
   package enum Channel: UInt8, CaseIterable, Sendable {
     case control = 0
@@ -44,12 +32,10 @@ package struct PeerHello: Equatable, Sendable {
   package var diskID: UInt64 = 0
   /// etcd's message with the member list. A dialer sends it, and so does the response to a probe.
   var members: [UInt8] = []
-  /// This field and the next follow the members, where release 0.2.0 ignores them.
-  var versions = PeerVersion.first.rawValue...PeerVersion.first.rawValue
+  var versions = Self.supportedVersions
   /// A hash of the data that an initial member began with; 0 if unknown. Logs cannot show that two members were restored from
   /// different snapshots, because every restored log begins at the same entry.
   var origin: UInt64 = 0
-  /// This field and the next are sent since `PeerVersion.histories`.
   var history = HistoryClaim()
   /// The disk ID of each of `members`.
   var disks: [UInt64] = []
@@ -57,8 +43,6 @@ package struct PeerHello: Equatable, Sendable {
   package init(clusterID: UInt64, from: UInt64, to: UInt64) {
     (self.clusterID, self.from, self.to) = (clusterID, from, to)
   }
-
-  var knowsHistories: Bool { versions.upperBound >= PeerVersion.histories.rawValue }
 
   /// Empty if the hello lists no members.
   var listed: [MemberRecord] {
@@ -77,14 +61,13 @@ package struct PeerHello: Equatable, Sendable {
     out.append(channel.rawValue)
     for number in [clusterID, from, to, incarnation, diskID] { out.appendNumber(number) }
     out.appendField(members)
-    guard versions.upperBound > PeerVersion.first.rawValue else { return }
     out += [versions.lowerBound, versions.upperBound]
     out.appendNumber(origin)
-    guard knowsHistories else { return }
     for number in [history.id, history.term, UInt64(disks.count)] + disks { out.appendNumber(number) }
   }
 
-  /// Ignores trailing bytes, so that later releases can add fields.
+  /// Ignores trailing bytes, so that later releases can add fields. A hello of version 1 or 2 ends early. It is read, so that
+  /// its rejection can name the remedy, and because a probe need not have a version.
   init(_ reader: inout PeerReader) throws(PeerError) {
     let rawChannel = try reader.byte()
     guard let channel = Channel(rawValue: rawChannel) else { throw PeerError("unknown connection kind \(rawChannel)") }
@@ -92,11 +75,12 @@ package struct PeerHello: Equatable, Sendable {
     (clusterID, from, to) = (try reader.number(), try reader.number(), try reader.number())
     (incarnation, diskID) = (try reader.number(), try reader.number())
     members = Array(try reader.field())
+    versions = 1...1
     guard !reader.isAtEnd else { return }
     let (lowest, highest) = (try reader.byte(), try reader.byte())
     guard 0 < lowest, lowest <= highest else { throw PeerError("invalid version range \(lowest) to \(highest)") }
     (versions, origin) = (lowest...highest, try reader.number())
-    guard knowsHistories, !reader.isAtEnd else { return }
+    guard !reader.isAtEnd else { return }
     history = HistoryClaim(id: try reader.number(), term: try reader.number())
     for _ in 0..<(try reader.number()) { disks.append(try reader.number()) }
   }
@@ -123,7 +107,6 @@ package struct PeerRejection: Equatable, Sendable {
 
   let code: Code
   package let text: String
-  /// Since `PeerVersion.histories`. Earlier releases ignore it.
   var sender: PeerHello?
 
   init(_ code: Code, _ text: String) { (self.code, self.text) = (code, text) }

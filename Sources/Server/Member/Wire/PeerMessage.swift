@@ -88,7 +88,7 @@ package indirect enum PeerMessage: Equatable, Sendable {
 ///     8   the sender's term
 ///         the request message
 package struct PeerRequest: Equatable, Sendable {
-  /// Since `PeerVersion.envelopes`.
+  /// A request for a snapshot has none.
   package struct Envelope: Equatable, Sendable {
     var caller: Proposer
     var remaining_ns: UInt64
@@ -103,7 +103,7 @@ package struct PeerRequest: Equatable, Sendable {
   package let number: UInt64
   let method: UInt16
   package internal(set) var envelope: Envelope?
-  /// In requests about leases, since `PeerVersion.directReads`.
+  /// In requests about leases.
   package internal(set) var term: UInt64?
   let body: [UInt8]
 
@@ -160,7 +160,7 @@ package struct PeerResponse: Equatable, Sendable {
 }
 
 extension Message {
-  /// How long the clients of a forwarded proposal still wait, since `PeerVersion.envelopes`. It travels in
+  /// How long the clients of a forwarded proposal still wait. It travels in
   /// `rejectHint`, which Raft does not use in a proposal.
   package internal(set) var remaining_ns: UInt64? {
     get { type == .propose && rejectHint != 0 ? rejectHint : nil }

@@ -1,4 +1,4 @@
-// The frames of direct reads and read leases, since `PeerVersion.directReads`.
+// The frames of direct reads and read leases.
 //
 // They use the control connection. A response returns on the connection of its query, and a reply on that of its offer,
 // so neither can reach a later process. A reader ignores trailing bytes, so that later releases can add fields.

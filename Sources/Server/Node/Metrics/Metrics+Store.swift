@@ -10,9 +10,6 @@ extension Metric {
     Metric("etcd_debugging_auth_revision", .gauge, "Revision of users, roles and permissions.") {
       $0.node.users.table.revision
     },
-    Metric("needletail_mvcc_store_format", .gauge, "Store format of this member: see `--store-format`.") {
-      $0.store.format
-    },
     Metric("etcd_debugging_mvcc_keys_total", .gauge, "Number of keys.") { $0.store.keys },
     Metric("etcd_debugging_mvcc_current_revision", .gauge, "Current revision.") { $0.store.revision },
     Metric("etcd_debugging_mvcc_compact_revision", .gauge, "Revision of the last compaction, or -1.") {

@@ -24,7 +24,7 @@ final class EtcdImport {
 
   /// Creates the database at `path`. The caller removes it after an error.
   init(
-    _ snapshot: EtcdSnapshot, to path: String, _ identity: StoreIdentity, _ format: StoreFormat,
+    _ snapshot: EtcdSnapshot, to path: String, _ identity: StoreIdentity,
     _ progress: ((SnapshotProgress) -> Bool)?
   ) throws(RecoveryError) {
     self.snapshot = snapshot
@@ -34,7 +34,7 @@ final class EtcdImport {
     options.savesAtClose = false
     self.path = path
     do { database = try Database.open(path, options) } catch { throw .database(error) }
-    do { writer = StoreWriter(try Store.open(database, identity: identity, format: format)) } catch {
+    do { writer = StoreWriter(try Store.open(database, identity: identity)) } catch {
       database.close()
       throw .store(error)
     }
