@@ -1,5 +1,6 @@
 """What values of a few kilobytes cost in the file and in memory. The tests count bytes, not time."""
 
+import random
 import re
 from pathlib import Path
 
@@ -7,7 +8,7 @@ import pytest
 from harness.native import DELETE_RANGE, PUT, message, put_request
 from harness.node import Node
 from harness.values import (
-    END, FORMAT_1, FORMAT_2, START, TXN, bytes_in_use, call, call_all, digest, file_size, history_hash, load, objects, restart,
+    END, START, TXN, bytes_in_use, call, call_all, digest, file_size, history_hash, load, objects, restart,
     revision, snapshot_format, store_format, stored_digest)
 from launcher import Launcher
 
@@ -41,6 +42,22 @@ def test_deletion_copies_no_pods(launcher: Launcher, way: str) -> None:
     assert stored_digest(node, past) == digest(pods)
 
 
+def test_deletion_grows_a_replica_by_at_most_a_tenth(launcher: Launcher) -> None:
+    member, rng = launcher.node().start().ready(), random.Random(1)
+    replica = launcher.replica([member]).start().ready()
+    pairs = {key: rng.randbytes(5400) for key in objects("events", 8000)}
+    load(member, pairs)
+    past = revision(replica)
+    restart(replica)
+    size = file_size(replica)
+
+    call(member, DELETE_RANGE, message(f1=START, f2=END))
+    assert stored_digest(replica) == digest({})
+    assert stored_digest(replica, past) == digest(pairs)
+    assert replica.stop() == 0
+    assert file_size(replica) <= 1.1 * size
+
+
 def test_deletion_raises_no_alarm(launcher: Launcher) -> None:
     """Copies of these values would take twice their space, which exceeds the quota."""
     node = launcher.node().start(f"--quota-backend-bytes={1500 * BLOCK}").ready()
@@ -57,10 +74,8 @@ def file_at_a_stop(node: Node) -> bytes:
     return content
 
 
-@pytest.mark.parametrize(("flag", "is_once"), [(FORMAT_2, True), (FORMAT_1, False)], ids=["format-2", "format-1"])
-def test_updates_write_each_value_once(launcher: Launcher, flag: str, is_once: bool) -> None:
-    """Format 1 shows that the count of changed blocks detects copies."""
-    node, pods = launcher.node().start(flag).ready(), objects("pods", 2000)
+def test_updates_write_each_value_once(launcher: Launcher) -> None:
+    node, pods = launcher.node().start().ready(), objects("pods", 2000)
     load(node, pods)
     before, past = file_at_a_stop(node), revision(node)
     updated = {key: value[::-1] for key, value in pods.items()}
@@ -70,7 +85,7 @@ def test_updates_write_each_value_once(launcher: Launcher, flag: str, is_once: b
     before = before.ljust(len(after), b"\0")
     changed = sum(BLOCK for at in range(0, len(after), BLOCK) if before[at : at + BLOCK] != after[at : at + BLOCK])
     per_value_byte = changed / sum(map(len, pods.values()))
-    assert (per_value_byte <= 1.9) == is_once
+    assert 1 <= per_value_byte <= 1.9
     assert stored_digest(node) == digest(updated)
     assert stored_digest(node, past) == digest(pods)
 
@@ -83,8 +98,7 @@ def test_resident_memory_counts_the_file_once(launcher: Launcher) -> None:
     assert 0 < 1024 * sum(map(int, mappings)) <= 1.3 * file_size(node)
 
 
-@pytest.mark.parametrize(("flags", "expected"), [([], 2), ([FORMAT_2], 2), ([FORMAT_1], 1)], ids=["default", "format-2", "format-1"])
-def test_restore(launcher: Launcher, flags: list[str], expected: int) -> None:
+def test_restore(launcher: Launcher) -> None:
     """The snapshot's rows take two pages each, unless the restore turns them into links again."""
     source, first = launcher.node().start().ready(), objects("pages", 1000)
     second = {key: value[::-1] for key, value in first.items()}
@@ -98,10 +112,9 @@ def test_restore(launcher: Launcher, flags: list[str], expected: int) -> None:
     source.ctl("snapshot", "save", str(snapshot))
     assert snapshot_format(snapshot.read_bytes()) == 1
 
-    restored = launcher.node("b").restore(snapshot, "--bump-revision=0", *flags).start().ready()
-    assert store_format(restored) == expected
+    restored = launcher.node("b").restore(snapshot, "--bump-revision=0").start().ready()
+    assert store_format(restored) == 2
     assert {at: stored_digest(restored, at) for at in states} == states
     assert history_hash(restored, last) == history_hash(source, last)
-    if expected == 2:
-        assert bytes_in_use(restored) <= 1.1 * bytes_in_use(source)
-        assert file_size(restored) <= 1.3 * file_size(source)
+    assert bytes_in_use(restored) <= 1.1 * bytes_in_use(source)
+    assert file_size(restored) <= 1.3 * file_size(source)

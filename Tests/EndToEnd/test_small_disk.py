@@ -16,7 +16,7 @@ from harness.native import (
 from harness.node import Node, check_databases
 from harness.users import DENIED, enable_users
 from harness.values import (
-    END, FORMAT_1, FORMAT_2, START, TXN, bytes_in_use, call, call_all, connect, digest, endless_objects, file_size, load, objects,
+    END, START, TXN, bytes_in_use, call, call_all, connect, digest, endless_objects, file_size, load, objects,
     pipeline, restart, revision, stored_digest)
 from harness.waiting import wait_for
 from launcher import Launcher
@@ -27,8 +27,6 @@ QUOTA = 24 * MIB
 LEASE = 7
 REJECTED = "nothing was deleted: no space left on the disk"
 DELETE_ALL = message(f1=START, f2=END)
-
-both_formats = pytest.mark.parametrize("flag", [FORMAT_1, FORMAT_2], ids=["format-1", "format-2"])
 
 
 class Disk:
@@ -121,16 +119,15 @@ def recover(node: Node) -> int:
     return slices
 
 
-@both_formats
 @pytest.mark.parametrize("kind", ["pods", "pages", "events"])
-def test_recipe(disk: Disk, kind: str, flag: str) -> None:
+def test_recipe(disk: Disk, kind: str) -> None:
     node = disk.node
     node.flags.append(f"--quota-backend-bytes={QUOTA}")
-    fill_to_quota(node.start(flag).ready(), kind)
+    fill_to_quota(node.start().ready(), kind)
     restart(node)
     disk.leave_free(QUOTA // 10)
     slices = recover(node)
-    assert (slices == 0) == (flag == FORMAT_2 and kind != "events")
+    assert (slices == 0) == (kind != "events")
 
     # The WAL can be replayed in the same space.
     node.kill()
@@ -138,18 +135,17 @@ def test_recipe(disk: Disk, kind: str, flag: str) -> None:
     assert (node.read(b"after"), stored_digest(node)) == (b"1", digest({}))
 
 
-@both_formats
-def test_recipe_with_less_room_than_the_file_usually_grows_by(disk: Disk, flag: str) -> None:
+def test_recipe_with_less_room_than_the_file_usually_grows_by(disk: Disk) -> None:
     """These pods reach the quota with fewer than 50 free pages in the file."""
     quota = 16 * MIB
-    fill_to_quota(disk.node.start(flag, f"--quota-backend-bytes={quota}").ready(), "pods")
+    fill_to_quota(disk.node.start(f"--quota-backend-bytes={quota}").ready(), "pods")
     disk.leave_free(quota // 10)
     recover(disk.node)
 
 
 @pytest.mark.parametrize("disk", ["ext4"], indirect=True)
 def test_recipe_on_ext4(disk: Disk) -> None:
-    fill_to_quota(disk.node.start(FORMAT_1, f"--quota-backend-bytes={QUOTA}").ready(), "pods")
+    fill_to_quota(disk.node.start(f"--quota-backend-bytes={QUOTA}").ready(), "events")
     disk.leave_free(QUOTA // 10)
     assert recover(disk.node) > 0
 
@@ -168,9 +164,9 @@ def test_recipe_with_the_wal_on_the_same_disk(disk: Disk) -> None:
 # Rejections
 
 
-def crowd(disk: Disk, pairs: dict[bytes, bytes], *flags: str) -> Node:
+def crowd(disk: Disk, pairs: dict[bytes, bytes]) -> Node:
     """Starts the member with these leased keys, and leaves room to delete only a part of them."""
-    node = disk.node.start("--bcrypt-cost=4", *flags).ready()
+    node = disk.node.start("--bcrypt-cost=4").ready()
     call(node, LEASE_GRANT, message(f1=3600, f2=LEASE))
     load(node, pairs, LEASE)
     disk.leave_free(2 * MIB)
@@ -179,7 +175,7 @@ def crowd(disk: Disk, pairs: dict[bytes, bytes], *flags: str) -> Node:
 
 @pytest.fixture
 def events() -> dict[bytes, bytes]:
-    """Small values, which both formats copy."""
+    """Small values, which a deletion copies."""
     return objects("events", 10_000)
 
 
@@ -223,10 +219,10 @@ def test_lease_is_revoked_after_its_keys_are_deleted_in_slices(disk: Disk, event
 
 
 def test_concurrent_deletions_share_the_room(disk: Disk) -> None:
-    """Each fits alone, but not all together, because the copies take twice the space that they free."""
-    pairs = objects("pages", 3000)
-    node, keys = crowd(disk, pairs, FORMAT_1), sorted(pairs)
-    size = advice(rejection(node, DELETE_RANGE, DELETE_ALL))[1] * 2 // 3
+    """Each fits alone, but not all together, because a deleted key is stored twice: as a tombstone and in the history."""
+    pairs = {key + b"x" * 500: b"1" for key in sorted(objects("events", 20_000))}
+    node, keys = crowd(disk, pairs), sorted(pairs)
+    size = int(re.findall(r"(\d+) of the keys", rejection(node, DELETE_RANGE, DELETE_ALL))[0]) * 2 // 3
     parts = [keys[at : at + size] for at in range(0, len(keys), size)]
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(connect(node)) for _ in parts]
@@ -330,10 +326,9 @@ def assert_compacts_on_a_full_disk(disk: Disk, at: int) -> None:
     assert node.put(b"after")
 
 
-@both_formats
-def test_compaction_on_a_full_disk_finishes(disk: Disk, flag: str) -> None:
+def test_compaction_on_a_full_disk_finishes(disk: Disk) -> None:
     """Only checkpoints can give it room."""
-    deleted_at = fill_file(disk.node.start(flag).ready())
+    deleted_at = fill_file(disk.node.start().ready())
     disk.node.start().ready()
     assert_compacts_on_a_full_disk(disk, deleted_at)
 
