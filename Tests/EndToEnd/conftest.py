@@ -13,6 +13,7 @@ from harness import crashes
 from harness.catalog import DIRECTORY, SCRIPTS
 from harness.certificates import make_certificates
 from harness.clock import Clock
+from harness.released import previous_server
 from harness.servers import new_crashes
 from harness.skips import skip_plugin
 from launcher import Launcher, launching
@@ -93,6 +94,12 @@ def programs(pytestconfig: pytest.Config) -> Path:
 def tools(pytestconfig: pytest.Config) -> Path:
     """The directory of the build with assertions: needletail, needletailctl, needletail-bench and needletail-sim."""
     return build_directory(pytestconfig, "--tools")
+
+
+@pytest.fixture(scope="session")
+def previous_release() -> Path:
+    """The server of the previous release."""
+    return previous_server()
 
 
 @pytest.fixture(scope="session")

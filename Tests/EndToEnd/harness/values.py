@@ -4,13 +4,15 @@ import contextlib
 import hashlib
 import itertools
 import random
+import re
 from collections.abc import Iterable, Iterator
 
-from .native import HASH_KV, OK, RANGE, Client, fields, message, revision_of
-from .node import Node
+from .native import DELETE_RANGE, HASH_KV, OK, PUT, RANGE, Client, fields, message, put_request, revision_of
+from .node import Node, run
 from .waiting import retrying
 
-FORMAT_1, FORMAT_2 = "--store-format=1", "--store-format=2"
+# Only the previous release has this flag.
+FORMAT_1 = "--store-format=1"
 TXN = 4
 # Every key of `objects` is in this range.
 START, END = b"/registry/", b"/registry0"
@@ -93,9 +95,12 @@ def history_hash(node: Node, at: int) -> int:
     return int(dict(fields(call(node, HASH_KV, message(f1=at))))[2])
 
 
-def store_format(node: Node) -> float | None:
-    """None for a release that has only format 1."""
-    return node.metric("needletail_mvcc_store_format")
+def store_format(node: Node) -> int:
+    """User word 6 of the last checkpoint. No start lowers it, so that is the higher one of the two meta pages."""
+    pages = run(node.program, "db", "dump-page", node.data, "0", "1")
+    words = re.findall(r"user words +(.*)", pages.stdout)
+    assert words, pages.stderr
+    return max(int(line.split()[6]) for line in words)
 
 
 def snapshot_format(snapshot: bytes) -> int:
@@ -115,3 +120,38 @@ def restart(node: Node, *flags: str) -> None:
     """Also makes all data part of a checkpoint."""
     assert node.stop() == 0
     node.start(*flags).read(b"any")
+
+
+class History:
+    """Creates, updates and deletes large and small values, and knows what each of these steps has left."""
+
+    def __init__(self) -> None:
+        self.pairs: dict[bytes, bytes] = {}
+        self.states: dict[int, tuple[int, str]] = {}
+
+    def extend(self, node: Node) -> "History":
+        seed = len(self.states)
+        created = objects("pods", 40, seed) | objects("pages", 40, seed) | objects("events", 10, seed)
+        load(node, created)
+        self.pairs |= created
+        self.record(node)
+        keys = sorted(self.pairs)
+        for key in keys[::3]:
+            self.pairs[key] = self.pairs[key][::-1]
+            call(node, PUT, put_request(key, self.pairs[key]))
+        self.record(node)
+        call(node, DELETE_RANGE, message(f1=keys[5], f2=keys[-20]))
+        self.pairs = {key: self.pairs[key] for key in keys[:5] + keys[-20:]}
+        self.record(node)
+        return self
+
+    def record(self, node: Node) -> None:
+        self.states[revision(node)] = digest(self.pairs)
+
+    def check(self, *nodes: Node) -> int:
+        """Returns the hash on which the members agree."""
+        hashes = {node: history_hash(node, max(self.states)) for node in nodes}
+        assert len(set(hashes.values())) == 1, hashes
+        for node in nodes:
+            assert {at: stored_digest(node, at) for at in self.states} == self.states, node
+        return hashes[nodes[0]]

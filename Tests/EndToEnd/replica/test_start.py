@@ -1,13 +1,15 @@
 """The start of a replica does not disturb its clients. test_local_reads.py covers the readers of its files."""
 
+from pathlib import Path
+
 import pytest
+from harness.released import expected, pairs_at, unpack
 from harness.testbed import Node, during, wait_for
-from safety.conftest import released_server, versions_since
 
 from replica.proxy import watch_events
 from replica.testbed import (
-    BRIEFLY, FIRST_COPY_DISTANCE, KEY, ReplicaTestbed, advance, assert_same_keys, change, compact, current_revision, grant,
-    revision, wait_until_accepted)
+    BRIEFLY, FIRST_COPY_DISTANCE, KEY, Replica, ReplicaTestbed, advance, assert_same_keys, change, commit, compact, current_revision,
+    delete, grant, prefix, revision, wait_until_accepted)
 
 # A restarted replica that has no probe for this long serves the data that it has.
 STARTUP_SECONDS = 5
@@ -107,17 +109,35 @@ def test_new_replica_is_accepted_only_with_a_checkpoint_at_the_probes_revision(t
     assert replica.metric("etcd_debugging_mvcc_current_revision") == last
 
 
+def assert_resumes(testbed: ReplicaTestbed, replica: Replica, upstream: Node, base: int) -> None:
+    assert_same_keys(replica, upstream)
+    replica.write(KEY, b"new")
+    commit(replica, delete(prefix(b"large/")))
+    testbed.assert_same_events(replica, upstream, base + 1)
+    assert replica.copies() == 0
+
+
 @pytest.mark.parametrize("changes", [0, 16], ids=["at-its-base-copy", "with-history"])
-@pytest.mark.parametrize("version", versions_since("0.4.0"))
-def test_directory_of_a_release_starts_without_a_copy(testbed: ReplicaTestbed, needletail: Node, version: str, changes: int) -> None:
+def test_directory_of_the_previous_release_starts_without_a_copy(
+    testbed: ReplicaTestbed, needletail: Node, previous_release: Path, changes: int
+) -> None:
     advance(needletail, 5)
-    replica = testbed.plan_replica(needletail.port).start(program=str(released_server(version)))
+    needletail.write(b"large/1", bytes(range(256)) * 20)
+    replica = testbed.plan_replica(needletail.port).start(program=str(previous_release))
     base = current_revision(replica)
     for number in range(changes):
         change(replica, number)
     assert replica.stop() == 0
-    replica.start()
-    assert_same_keys(replica, needletail)
-    replica.write(KEY, b"new")
-    testbed.assert_same_events(replica, needletail, base + 1)
-    assert replica.copies() == 0
+    assert_resumes(testbed, replica.start(), needletail, base)
+
+
+@pytest.mark.parametrize("name", ["replica-at-its-base-copy", "replica-with-history"])
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
+def test_stored_directory_starts_without_a_copy(testbed: ReplicaTestbed, version: str, name: str) -> None:
+    upstream, stored = testbed.single(), expected(version, name)
+    replica = testbed.plan_replica(upstream.port)
+    unpack(version, "upstream", upstream.data)
+    unpack(version, name, replica.data)
+    upstream.start().ready()
+    assert pairs_at(replica.start()) == stored["pairs"]
+    assert_resumes(testbed, replica, upstream, stored["base"])

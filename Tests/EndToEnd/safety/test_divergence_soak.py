@@ -14,12 +14,13 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
 from harness.testbed import Node, Testbed, wait_for
+from harness.values import FORMAT_1
 
-from .conftest import PREVIOUS, released_server
 from .procedures import disconnect, remove_database
 
 SEED = int(os.environ.get("NEEDLETAIL_SEED") or 1)
@@ -190,17 +191,17 @@ def assert_healthy(nodes: list[Node], value: bytes) -> None:
 @pytest.mark.soak
 @pytest.mark.timeout(SECONDS + 600)
 @pytest.mark.parametrize("variant", VARIANTS)
-def test_no_false_alarm(testbed: Testbed, variant: str) -> None:
+def test_no_false_alarm(testbed: Testbed, previous_release: Path, variant: str) -> None:
     print(f"NEEDLETAIL_SEED={SEED}")
     count, flags = VARIANTS[variant]
     testbed.flags += ["--snapshot-catchup-entries=5"]
     old, *new = nodes = testbed.plan(count)
-    old.program = released_server(PREVIOUS)
+    old.program = previous_release
     for node in new:
         node.flags += flags
-    # Once the members have a directory, each keeps its store format.
-    new[0].start("--store-format=1")
-    for node in (old, *new[1:]):
+    # The old member keeps the format that its directory began with.
+    old.start(FORMAT_1)
+    for node in new:
         node.start()
     for node in nodes:
         node.id = int(node.write(b"first").body["header"]["member_id"])

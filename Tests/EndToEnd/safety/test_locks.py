@@ -4,6 +4,7 @@ import base64
 import json
 import signal
 from contextlib import ExitStack, closing
+from pathlib import Path
 from dataclasses import dataclass
 
 from harness.grpc import Connection
@@ -12,7 +13,6 @@ from harness.testbed import Node, Testbed, wait_for
 from harness.users import Caller
 from harness.waiting import eventually
 
-from .conftest import PREVIOUS, released_server
 from .locks import (
     CAMPAIGN,
     CLIENT,
@@ -86,9 +86,9 @@ def test_repeated_campaign_is_not_observed(server: Node) -> None:
         assert observed() == b"second"
 
 
-def test_lock_passes_between_releases(testbed: Testbed) -> None:
+def test_lock_passes_between_releases(testbed: Testbed, previous_release: Path) -> None:
     old, new, _ = nodes = testbed.plan(3)
-    old.program = released_server(PREVIOUS)
+    old.program = previous_release
     testbed.start(nodes)
     grant_leases(new)
     win(new, LOCK, HOLDER)

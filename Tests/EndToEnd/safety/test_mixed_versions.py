@@ -1,4 +1,4 @@
-"""A rolling upgrade from an earlier release, the rollback to it, and clusters that run both releases."""
+"""A rolling upgrade from the previous release, the rollback to it, clusters that run both, and the rejection of older members."""
 
 import base64
 import contextlib
@@ -6,6 +6,8 @@ import hashlib
 import itertools
 import random
 import secrets
+import socket
+import struct
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,14 +17,13 @@ import pytest
 from harness.native import Client
 from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import DENIED, NOBODY
-from harness.values import FORMAT_1
+from harness.values import History, store_format
 from harness.waiting import retrying
 
 from .procedures import FORCE, add_voter, agreed_history, remove_database, start_slow_rescue, transfer_leadership, write_everywhere
 
-# Only new members get this flag, because release 0.2.0 rejects a limit above 10 MiB.
 LARGE_REQUESTS = "--max-request-bytes=33554432"
-HISTORY_STORED = "stored the cluster's history ID"
+REMEDY = "upgrade it to the previous release first, or stop all members and upgrade them together"
 
 
 @contextlib.contextmanager
@@ -87,51 +88,62 @@ def assert_nothing_lost(nodes: list[Node], acknowledged: list[bytes], token: str
     assert len(hashes) == 1
 
 
-def test_rolling_upgrade_and_rollback(testbed: Testbed, old_release: Path) -> None:
+@pytest.mark.parametrize("old_format", [1, 2], ids=["format-1", "format-2"])
+def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path, old_format: int) -> None:
     testbed.flags.append(NO_RECONFIG_CHECK)
-    first, second, third = nodes = testbed.bootstrap(3, old_release)
+    first, second, third = nodes = testbed.bootstrap(3, previous_release, [f"--store-format={old_format}"])
+    history = History().extend(first)
+    assert [store_format(node) for node in nodes] == [old_format] * 3
 
     with writing(testbed) as acknowledged:
         serve_under(first, nodes, acknowledged)
-        # A killed member leaves a directory without a checkpoint, which in 0.2.0 also means without a member table.
-        restart_as(testbed.program, second, is_killed=True)
-        serve_under(second, nodes, acknowledged)
-        serve_under(third, nodes, acknowledged)
-
-        # The new release fetches its first snapshot from a leader of the old one.
+        # Only members of the old release can send this snapshot.
         joiner = testbed.add(third)
-        joiner.start(FORMAT_1)
+        joiner.start().wait_for_log("fetching a snapshot")
         joiner.read(b"any")
         nodes.append(joiner)
         serve_under(joiner, nodes, acknowledged)
+
+        # The new release has to replay the log of a killed member.
+        restart_as(testbed.program, second, is_killed=True)
+        serve_under(second, nodes, acknowledged)
+        history.extend(third).check(*nodes)
 
         for node in (first, third):
             serve_under(node, nodes, acknowledged)
             restart_as(testbed.program, node)
         serve_under(third, nodes, acknowledged)
 
+        before = history.extend(first).check(*nodes)
         assert_nothing_lost(nodes, list(acknowledged))
 
-        # The old release has never seen the joiner's directory, and has to replay the log of the killed leader.
-        restart_as(old_release, third, is_killed=True)
+        # The old release has to replay the log of the killed leader.
+        restart_as(previous_release, third, is_killed=True)
         serve_under(third, nodes, acknowledged)
-        restart_as(old_release, joiner)
+        assert history.check(*nodes) == before
+        # Only members of the new release can send this snapshot.
+        remove_database(third)
+        third.start().wait_for_log("applied snapshot")
+
+        # The old release has never seen the joiner's directory.
+        restart_as(previous_release, joiner)
         serve_under(first, nodes, acknowledged)
         for node in (first, second):
-            restart_as(old_release, node)
+            restart_as(previous_release, node)
         serve_under(joiner, nodes, acknowledged)
 
+    assert [store_format(node) for node in (first, second, joiner)] == [2] * 3
+    history.extend(second).check(*nodes)
     assert_nothing_lost(nodes, acknowledged)
 
 
 @pytest.mark.parametrize("leading", ["old", "new"])
-def test_leader_serves_other_release(testbed: Testbed, old_release: Path, leading: str) -> None:
-    """Release 0.2.0 neither sends the caller with a forwarded request nor pipelines a snapshot."""
+def test_leader_serves_other_release(testbed: Testbed, previous_release: Path, leading: str) -> None:
     # A member that joins by snapshot does not know earlier simple tokens.
     signing_key = testbed.folder / "jwt.key"
     signing_key.write_text(secrets.token_hex(32))
     testbed.flags += [NO_RECONFIG_CHECK, f"--auth-token=jwt,sign-method=HS256,priv-key={signing_key},ttl=1h"]
-    programs = (old_release, testbed.program)
+    programs = (previous_release, testbed.program)
     own, other = programs if leading == "old" else reversed(programs)
     leader, _, follower = nodes = testbed.plan(3, own)
     follower.program = other
@@ -206,10 +218,10 @@ def assert_stores(node: Node, pairs: dict[bytes, bytes]) -> None:
 
 
 @pytest.mark.parametrize("role", ["leader", "follower", "down"])
-def test_30_mib_write_with_an_old_member(testbed: Testbed, old_release: Path, role: str) -> None:
+def test_30_mib_write_with_an_old_member(testbed: Testbed, previous_release: Path, role: str) -> None:
     testbed.election_timeout = 2
     old, *new = nodes = testbed.plan(3)
-    old.program = old_release
+    old.program = previous_release
     for node in new:
         node.flags.append(LARGE_REQUESTS)
     testbed.start(nodes)
@@ -221,23 +233,23 @@ def test_30_mib_write_with_an_old_member(testbed: Testbed, old_release: Path, ro
         old.start()
     old.write(b"through-old", b"3")
     acknowledged[b"through-old"] = b"3"
-    restart_as(old_release, old, is_killed=True)
+    restart_as(previous_release, old, is_killed=True)
     for node in nodes:
         assert_stores(node, acknowledged)
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
-def test_rollback_after_a_30_mib_write(testbed: Testbed, old_release: Path, is_killed: bool) -> None:
+def test_rollback_after_a_30_mib_write(testbed: Testbed, previous_release: Path, is_killed: bool) -> None:
     """A killed member leaves the write in its WAL for the old release to replay."""
     testbed.election_timeout = 2
     nodes = testbed.plan(3)
     for node in nodes:
         node.flags.append(LARGE_REQUESTS)
-    testbed.start(nodes, FORMAT_1)
+    testbed.start(nodes)
     acknowledged = write_30_mib(leader_first(nodes)[0])
     for node in nodes:
         node.flags.remove(LARGE_REQUESTS)
-        restart_as(old_release, node, is_killed)
+        restart_as(previous_release, node, is_killed)
     for node in nodes:
         node.write(b"after", b"2")
         assert_stores(node, acknowledged)
@@ -253,32 +265,17 @@ def assert_restarts_keep_history(testbed: Testbed, nodes: list[Node], programs: 
         assert agreed_history(nodes) == history
 
 
-def test_history_id_survives_upgrade_and_rollback(testbed: Testbed, release_since_0_4_0: Path) -> None:
-    assert_restarts_keep_history(testbed, testbed.bootstrap(3, release_since_0_4_0), [testbed.program, release_since_0_4_0])
+def test_history_id_survives_upgrade_and_rollback(testbed: Testbed, previous_release: Path) -> None:
+    assert_restarts_keep_history(testbed, testbed.bootstrap(3, previous_release), [testbed.program, previous_release])
 
 
-@pytest.mark.release
-def test_history_id_waits_for_last_upgrade_and_survives_rollback(testbed: Testbed, release_0_3_0: Path) -> None:
-    *upgraded, last = nodes = testbed.bootstrap(3, release_0_3_0)
-    for node in upgraded:
-        restart_as(testbed.program, node)
-    transfer_leadership(upgraded[0], nodes)
-    for _ in during(4 * testbed.election_timeout):
-        write_everywhere(nodes, b"mixed")
-        assert not [node for node in nodes if HISTORY_STORED in node.log()]
-    restart_as(testbed.program, last)
-    wait_for("every member to log the ID", lambda: all(HISTORY_STORED in node.log() for node in nodes))
-    assert_restarts_keep_history(testbed, nodes, [release_0_3_0, testbed.program])
-
-
-def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, release_since_0_3_0: Path) -> None:
-    """Release 0.3.0 leaves the history file as it is, so the survivor's still names the abandoned history."""
+def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, previous_release: Path) -> None:
     testbed.flags.append(NO_RECONFIG_CHECK)
-    survivor, *lost = nodes = testbed.bootstrap(3, flags=[FORMAT_1])
+    survivor, *lost = nodes = testbed.bootstrap(3)
     write_everywhere(nodes, b"before")
     abandoned = agreed_history(nodes)
     for node in nodes:
-        restart_as(release_since_0_3_0, node)
+        restart_as(previous_release, node)
     for node in lost:
         node.kill()
     assert survivor.stop() == 0
@@ -293,9 +290,8 @@ def test_cluster_forced_during_rollback_gets_new_history(testbed: Testbed, relea
 
 
 @pytest.mark.parametrize("has_run", [False, True], ids=["at-upgrade", "after-upgrade"])
-def test_rescue_from_old_peer(testbed: Testbed, release_since_0_3_0: Path, has_run: bool) -> None:
-    """Only the flags name the peers of a directory of 0.3.0, until a later release has run on it."""
-    _, damaged, _ = nodes = testbed.bootstrap(3, release_since_0_3_0)
+def test_rescue_from_old_peer(testbed: Testbed, previous_release: Path, has_run: bool) -> None:
+    _, damaged, _ = nodes = testbed.bootstrap(3, previous_release)
     if has_run:
         restart_as(testbed.program, damaged)
     write_everywhere(nodes, b"before", b"before")
@@ -306,22 +302,67 @@ def test_rescue_from_old_peer(testbed: Testbed, release_since_0_3_0: Path, has_r
     assert "fetched a snapshot" in damaged.output()
 
 
-def test_rollback_during_rescue(testbed: Testbed, release_since_0_3_0: Path) -> None:
-    """No release may serve the placeholder as an empty store, although 0.3.0 does not know it."""
+def test_rollback_during_rescue(testbed: Testbed, previous_release: Path) -> None:
+    """The old release resumes the rescue, and does not serve the placeholder as an empty store."""
     _, damaged, _ = nodes = testbed.bootstrap(3)
     write_everywhere(nodes, b"before", b"before")
     start_slow_rescue(testbed, damaged)
     assert damaged.stop() == 0
     testbed.heal()
-    damaged.program = release_since_0_3_0
+    damaged.program = previous_release
     damaged.start()
 
     def has_data() -> bool:
+        damaged.assert_running()
         response = damaged.read_local(b"before")
         assert not response or response.value, "the member serves an empty store"
         return bool(response)
 
-    wait_for(f"{damaged} to recover or exit", lambda: not damaged.alive() or has_data())
+    wait_for(f"{damaged} to recover", has_data)
     assert_nothing_lost(nodes, [b"before"])
     restart_as(testbed.program, damaged)
     assert_nothing_lost(nodes, [b"before"])
+
+
+# Older releases
+
+PREFACE = b"NEEDPR\0\1"
+HELLO, REJECTION = 1, 2
+# The body's length, the kind, the body's checksum and the frame's number.
+FRAME_HEAD = struct.Struct("<IB3xII")
+
+
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def answer_to_hello(node: Node, body: bytes) -> tuple[int, bytes]:
+    """The kind and the body of the member's first frame."""
+    with socket.create_connection((HOST, node.peer_port), TIMEOUT) as connection, connection.makefile("rb") as stream:
+        connection.sendall(PREFACE + FRAME_HEAD.pack(len(body), HELLO, crc32c(body), 1) + body)
+        length, kind, _, _ = FRAME_HEAD.unpack(stream.read(FRAME_HEAD.size))
+        return kind, stream.read(length)
+
+
+# After the range come the origin, the history's ID and term, and the number of disks.
+@pytest.mark.parametrize("versions", [b"", bytes([1, 3]) + bytes(32)], ids=["0.2.0", "0.4.0-to-0.6.0"])
+def test_older_member_is_rejected_with_the_remedy(testbed: Testbed, versions: bytes) -> None:
+    member, other, absent = nodes = testbed.plan(3)
+    testbed.start([member, other])
+    cluster = int(member.write(b"before").body["header"]["cluster_id"])
+    # The control channel, the three IDs, the incarnation, the disk and an empty member list.
+    hello = struct.pack("<B5QI", 0, cluster, absent.id, member.id, 1, 1, 0)
+
+    kind, body = answer_to_hello(member, hello + versions)
+    # A member exits on most other codes.
+    assert (kind, body[0]) == (REJECTION, 0)
+    assert REMEDY.encode() in body
+    member.wait_for_log(f"{absent.id:x}", REMEDY)
+
+    absent.start()
+    write_everywhere(nodes, b"after")

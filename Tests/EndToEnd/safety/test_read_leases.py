@@ -1,4 +1,4 @@
-"""Linearizable reads under read leases, and while a cluster moves between this release and an earlier one."""
+"""Linearizable reads under read leases, and while a cluster moves between this release and the previous one."""
 
 import contextlib
 import itertools
@@ -49,12 +49,12 @@ def wait_until_all_read(nodes: list[Node], outcomes: Counter[str]) -> None:
     wait_for("reads at every member", lambda: all(outcomes[name] >= goal for name, goal in goals.items()))
 
 
-@pytest.mark.parametrize(("count", "flags"), [(5, []), (3, ["--experimental-lease-reads"]), (5, ["--experimental-lease-reads"])])
-def test_no_read_is_stale_during_upgrade_and_rollback(testbed: Testbed, release_since_0_6_0: Path, count: int, flags: list[str]) -> None:
+@pytest.mark.parametrize(("count", "flags"), [(5, []), (3, ["--read-leases=leader"]), (5, ["--read-leases=leader"])])
+def test_no_read_is_stale_during_upgrade_and_rollback(testbed: Testbed, previous_release: Path, count: int, flags: list[str]) -> None:
     testbed.flags += flags
-    nodes = testbed.bootstrap(count, release_since_0_6_0)
+    nodes = testbed.bootstrap(count, previous_release)
     with reading_after_writes(nodes) as outcomes:
-        for program in (testbed.program, release_since_0_6_0):
+        for program in (testbed.program, previous_release):
             for number, node in enumerate(nodes):
                 # A killed member leaves its promise in the term file.
                 node.kill()
@@ -87,7 +87,7 @@ def test_isolated_leader_with_a_longer_election_timeout_serves_no_stale_read(tes
 
 
 def test_lease_needs_the_flag_on_a_quorum(testbed: Testbed) -> None:
-    first, second, _ = nodes = testbed.bootstrap(3, flags=["--experimental-lease-reads", "--read-leases=none"])
+    first, second, _ = nodes = testbed.bootstrap(3, flags=["--read-leases=none"])
     for node in (first, second):
         for _ in range(20):
             leader_first(nodes)[0].read(b"any")
@@ -154,18 +154,3 @@ def test_only_a_learner_with_all_serves_linearizable_reads(testbed: Testbed, mod
             assert "not supported for learner" in learner.call("kv/txn", get).error
     assert "not supported for learner" in learner.put(b"key").error
     assert "not supported for learner" in learner.call("kv/txn", {"success": [{"request_put": {"key": b"key"}}]}).error
-
-
-@pytest.mark.release
-def test_learner_rejects_linearizable_reads_while_its_leader_runs_0_6_0(testbed: Testbed, release_0_6_0: Path) -> None:
-    (voter,) = testbed.bootstrap(1, release_0_6_0)
-    learner = add_learner(testbed, voter)
-    learner.program = testbed.program
-    learner.start("--read-leases=all")
-    voter.write(b"key", b"value")
-    wait_for("the learner", lambda: learner.read_local(b"key").value == b"value")
-    assert "not supported for learner" in learner.call("kv/range", {"key": b"key"}).error
-    assert voter.stop() == 0
-    voter.program = testbed.program
-    voter.start()
-    assert learner.read(b"key") == b"value"

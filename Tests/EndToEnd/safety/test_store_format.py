@@ -1,55 +1,19 @@
-"""The store format is local to a member: --store-format, clusters of several formats, and the way back to earlier releases."""
+"""Every start raises a store to format 2. The previous release also writes format 1, and installs the same snapshots."""
 
-import hashlib
 import re
+import shutil
 from pathlib import Path
 
 import pytest
-from harness.native import DELETE_RANGE, PUT, message, put_request
+from harness.native import DELETE_RANGE, message
 from harness.node import run
-from harness.testbed import TIMEOUT, Node, Testbed, wait_for
+from harness.testbed import Node, Testbed, wait_for
 from harness.values import (
-    FORMAT_1, FORMAT_2, bytes_in_use, call, digest, history_hash, load, objects, restart, revision, snapshot_format, store_format,
-    stored_digest)
+    END, FORMAT_1, START, History, bytes_in_use, call, digest, restart, snapshot_format, store_format, stored_digest)
 
 from .procedures import assert_exits_with, ctl, database, disconnect, remove_database, save_snapshot, transfer_leadership
 
 stopped_or_killed = pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
-
-
-class History:
-    """Creates, updates and deletes large and small values, and knows what each of these steps has left."""
-
-    def __init__(self) -> None:
-        self.pairs: dict[bytes, bytes] = {}
-        self.states: dict[int, tuple[int, str]] = {}
-
-    def extend(self, node: Node) -> "History":
-        seed = len(self.states)
-        created = objects("pods", 40, seed) | objects("pages", 40, seed) | objects("events", 10, seed)
-        load(node, created)
-        self.pairs |= created
-        self.record(node)
-        keys = sorted(self.pairs)
-        for key in keys[::3]:
-            self.pairs[key] = self.pairs[key][::-1]
-            call(node, PUT, put_request(key, self.pairs[key]))
-        self.record(node)
-        call(node, DELETE_RANGE, message(f1=keys[5], f2=keys[-20]))
-        self.pairs = {key: self.pairs[key] for key in keys[:5] + keys[-20:]}
-        self.record(node)
-        return self
-
-    def record(self, node: Node) -> None:
-        self.states[revision(node)] = digest(self.pairs)
-
-    def check(self, *nodes: Node) -> int:
-        """Returns the hash on which the members agree."""
-        hashes = {node: history_hash(node, max(self.states)) for node in nodes}
-        assert len(set(hashes.values())) == 1, hashes
-        for node in nodes:
-            assert {at: stored_digest(node, at) for at in self.states} == self.states, node
-        return hashes[nodes[0]]
 
 
 def end(node: Node, is_killed: bool) -> None:
@@ -59,79 +23,23 @@ def end(node: Node, is_killed: bool) -> None:
         assert node.stop() == 0
 
 
-def fingerprint(node: Node) -> tuple[list[Path], str]:
-    """The names in the data directory, and a hash of the database's entries. The file's bytes change at every open."""
-    done = run(node.program, "db", "export", database(node))
-    assert done.returncode == 0 and "database=current" in done.stdout, done.stderr
-    return sorted(node.data.rglob("*")), hashlib.sha256(done.stdout.encode()).hexdigest()
-
-
-# The flag
-
-
-@pytest.mark.parametrize(("value", "expected"), [("", 2), ("auto", 2), ("1", 1), ("2", 2)])
-def test_new_directory_keeps_its_first_format(server: Node, value: str, expected: int) -> None:
-    flags = [f"--store-format={value}"] if value else []
-    assert store_format(server.start(*flags).ready()) == expected
-    server.kill()
-    assert store_format(server.start().ready()) == expected
-    restart(server, *flags)
-    assert store_format(server) == expected
-
-
-def test_one_start_raises_the_format(server: Node) -> None:
-    history = History().extend(server.start(FORMAT_1).ready())
-    before = history.check(server)
-    for flag, expected in (("--store-format=auto", 1), (FORMAT_2, 2), ("--store-format=auto", 2)):
-        server.kill()
-        assert store_format(server.start(flag).ready()) == expected
-        assert history.check(server) == before
-    history.extend(server).check(server)
-
-
-@stopped_or_killed
-def test_flag_cannot_lower_the_format(server: Node, is_killed: bool) -> None:
-    history = History().extend(server.start().ready())
-    end(server, is_killed)
-    before = fingerprint(server)
-    assert server.start(FORMAT_1).exit_status() == 1
-    assert "has store format 2, which --store-format cannot lower" in server.output()
-    assert fingerprint(server) == before
-    history.check(server.start())
-    assert store_format(server) == 2
-
-
-def test_unknown_formats_are_rejected(testbed: Testbed, server: Node) -> None:
+def test_flag_is_gone(testbed: Testbed, server: Node) -> None:
+    """Ignoring it would raise the format of a store that its operator wants to keep."""
     snapshot, other = save_snapshot(testbed, server.start()), testbed.node()
-    for value in ("0", "3", "-1", "two"):
-        flag = f"--store-format={value}"
-        assert_exits_with(other.start(flag), "--store-format is one of auto, 1, 2")
-        done = run(testbed.program.with_name("needletailctl"), "snapshot", "restore", snapshot, f"--data-dir={other.data}", flag)
-        assert done.returncode > 0 and "expected 1 or 2" in done.stderr
-        assert not other.data.exists()
+    assert_exits_with(other.start(FORMAT_1), "store-format")
+    done = run(testbed.program.with_name("needletailctl"), "snapshot", "restore", snapshot, f"--data-dir={other.data}", FORMAT_1)
+    assert done.returncode > 0 and "store-format" in done.stderr
+    assert not other.data.exists()
 
 
-def test_replica_has_format_1(testbed: Testbed, server: Node, release_since_0_5_0: Path) -> None:
-    replica = testbed.node().replicate(server.start().ready().url)
-    replica.flags.clear()
-    assert_exits_with(replica.start(FORMAT_2), "--store-format")
-    replica.start().ready()
-    history = History().extend(server)
-    assert (store_format(server), store_format(replica)) == (2, 1)
-    assert stored_digest(replica) == digest(history.pairs)
-    replica.program = release_since_0_5_0
-    restart(replica)
-    assert {at: stored_digest(replica, at) for at in history.states} == history.states
-
-
-def test_rescued_member_has_format_1_unless_the_flag_raises_it(testbed: Testbed) -> None:
+def test_rescued_member_has_format_2(testbed: Testbed) -> None:
     leader, damaged, _ = nodes = testbed.bootstrap(3)
     history = History().extend(leader)
-    for flags, expected in (([], 1), ([FORMAT_2], 2)):
-        remove_database(damaged)
-        damaged.start(*flags).wait_for_log("applied snapshot")
-        history.check(*nodes)
-        assert store_format(damaged) == expected
+    remove_database(damaged)
+    damaged.start().wait_for_log("applied snapshot")
+    history.check(*nodes)
+    assert store_format(damaged) == 2
+    assert bytes_in_use(damaged) <= 1.1 * bytes_in_use(leader), "the installed rows are not links"
 
 
 # Clusters of several formats
@@ -159,23 +67,28 @@ def install_snapshot(testbed: Testbed, history: History, source: Node, receiver:
     testbed.heal()
 
 
-def test_snapshots_pass_in_every_direction(testbed: Testbed, release_since_0_5_0: Path) -> None:
+@pytest.mark.parametrize("old_format", [1, 2], ids=["format-1", "format-2"])
+def test_snapshots_pass_in_every_direction(testbed: Testbed, previous_release: Path, old_format: int) -> None:
     testbed.flags.append("--snapshot-catchup-entries=5")
-    old, copying, linking = nodes = testbed.plan(3)
-    old.program = release_since_0_5_0
-    copying.flags.append(FORMAT_1)
+    old, raised, linking = nodes = testbed.plan(3)
+    for node in (old, raised):
+        node.program = previous_release
+    old.flags.append(f"--store-format={old_format}")
+    raised.flags.append(FORMAT_1)
     testbed.start(nodes)
-    copying.flags.remove(FORMAT_1)
-    history = History().extend(linking)
-    old_format = store_format(old)
+    history = History().extend(raised)
+    raised.flags.remove(FORMAT_1)
+    raised.program = testbed.program
+    restart(raised)
 
-    # Each member passes on what it has just received.
-    for source, receiver in ((linking, old), (old, copying), (copying, linking), (linking, copying), (copying, old), (old, linking)):
+    # Each member passes on what it has just received. The first sends rows of both forms.
+    for source, receiver in ((raised, old), (old, linking), (linking, old), (old, raised)):
         (third,) = set(nodes) - {source, receiver}
         install_snapshot(testbed, history, source, receiver, third)
         history.check(*nodes)
-        assert [store_format(node) for node in nodes] == [old_format, 1, 2]
-        assert bytes_in_use(linking) < 0.9 * bytes_in_use(copying), "the installed rows are not links"
+        assert [store_format(node) for node in nodes] == [old_format, 2, 2]
+        if old_format == 1:
+            assert bytes_in_use(linking) < 0.9 * bytes_in_use(old), "the installed rows are not links"
 
     history.extend(linking)
     history.states = dict(list(history.states.items())[-4:])
@@ -186,42 +99,62 @@ def test_snapshots_pass_in_every_direction(testbed: Testbed, release_since_0_5_0
     assert store_format(linking) == 2
 
 
-# Earlier releases
+# The previous release
 
 
 @stopped_or_killed
-def test_upgrade_without_the_flag_can_be_rolled_back(server: Node, release_since_0_5_0: Path, is_killed: bool) -> None:
-    history = History().extend(server.start(program=str(release_since_0_5_0)).ready())
-    old_format = store_format(server) or 1
+@pytest.mark.parametrize("has_checkpoint", [False, True], ids=["at-once", "after-a-checkpoint"])
+def test_upgrade_can_be_rolled_back(server: Node, previous_release: Path, is_killed: bool, has_checkpoint: bool) -> None:
+    """Until the first checkpoint, the raised format is only in memory."""
+    history = History().extend(server.start(FORMAT_1, program=str(previous_release)).ready())
+    before = history.check(server)
+    assert store_format(server) == 1
     end(server, is_killed)
-    before = history.extend(server.start().ready()).check(server)
-    assert store_format(server) == old_format
+    assert history.check(server.start()) == before
+    if has_checkpoint:
+        history.extend(server)
+        restart(server)
+        assert store_format(server) == 2
+    before = history.extend(server).check(server)
     end(server, is_killed)
-    assert history.check(server.start(program=str(release_since_0_5_0))) == before
+    assert history.check(server.start(program=str(previous_release))) == before
     history.extend(server).check(server)
 
 
-@pytest.mark.release
 @stopped_or_killed
-@pytest.mark.parametrize("members", [1, 3])
-def test_old_release_rejects_format_2(testbed: Testbed, release_0_5_0: Path, members: int, is_killed: bool) -> None:
-    """In a cluster, it must not take the file for corrupt and begin a rescue."""
-    *_, node = nodes = testbed.bootstrap(members)
-    history = History().extend(node)
-    end(node, is_killed)
-    before = fingerprint(node)
-    assert node.start(program=str(release_0_5_0)).wait(TIMEOUT) == 1
-    assert "the store has MVCC format 2, which this version cannot read" in node.output()
-    assert fingerprint(node) == before
-    node.start()
-    history.check(*nodes)
-    assert store_format(node) == 2
-    assert "fetching a snapshot" not in node.output()
+def test_upgraded_replica_keeps_its_data(testbed: Testbed, server: Node, previous_release: Path, is_killed: bool) -> None:
+    replica = testbed.node().replicate(server.start().ready().url)
+    replica.flags.clear()
+    replica.start(program=str(previous_release)).ready()
+    # A new replica writes this file after its first checkpoint.
+    wait_for("the accepted identity", (replica.data / "member/access").exists)
+    history = History().extend(server)
+    assert stored_digest(replica) == digest(history.pairs)
+    assert store_format(replica) == 1
+    end(replica, is_killed)
+
+    replica.start().ready()
+    history.extend(server)
+    assert {at: stored_digest(replica, at) for at in history.states} == history.states
+    assert replica.metric("needletail_replica_copies_total") == 0
+    restart(replica)
+    assert store_format(replica) == 2
+    used = bytes_in_use(replica)
+    call(server, DELETE_RANGE, message(f1=START, f2=END))
+    assert stored_digest(replica) == digest({})
+    assert bytes_in_use(replica) <= 1.1 * used
+
+    # The way back is a reset.
+    end(replica, is_killed)
+    history.pairs.clear()
+    history.extend(server)
+    shutil.rmtree(replica.data)
+    assert stored_digest(replica.start(program=str(previous_release)).ready()) == digest(history.pairs)
 
 
 @stopped_or_killed
 @pytest.mark.parametrize("members", [1, 3])
-def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is_killed: bool) -> None:
+def test_downgrade(testbed: Testbed, previous_release: Path, members: int, is_killed: bool) -> None:
     """A killed member has links in its checkpoint, and later changes in its WAL."""
     *_, node = nodes = testbed.bootstrap(members)
     history = History().extend(node)
@@ -236,7 +169,7 @@ def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is
     assert snapshot_format(backup.read_bytes()) == 1
     converted.replace(database(node))
 
-    node.start(program=str(release_since_0_5_0))
+    node.start(program=str(previous_release))
     assert history.check(*nodes) == before
     assert "fetching a snapshot" not in node.output()
     history.extend(node)
@@ -245,8 +178,8 @@ def test_downgrade(testbed: Testbed, release_since_0_5_0: Path, members: int, is
     assert store_format(node) == 1
 
 
-def test_old_release_opens_a_restore_into_format_1(testbed: Testbed, server: Node, release_since_0_5_0: Path) -> None:
-    history, old = History().extend(server.start().ready()), testbed.node(release_since_0_5_0)
+def test_previous_release_opens_a_restore(testbed: Testbed, server: Node, previous_release: Path) -> None:
+    history, old = History().extend(server.start().ready()), testbed.node(previous_release)
     flags = [f"--{name}={old.settings[name]}" for name in ("name", "data-dir", "initial-advertise-peer-urls")]
-    ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), FORMAT_1, "--bump-revision=0", *flags)
+    ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), "--bump-revision=0", *flags)
     history.check(server, old.start())

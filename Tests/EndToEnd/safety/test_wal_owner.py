@@ -89,8 +89,8 @@ def test_wal_without_a_record_adopts_the_first_directory(testbed: Testbed, serve
     assert_rejected(server)
 
 
-def test_earlier_release_ignores_the_record(server: Node, wal: Path, release_since_0_6_0: Path) -> None:
-    assert server.start(program=str(release_since_0_6_0)).read(b"key") == b"1"
+def test_previous_release_accepts_the_record(server: Node, wal: Path, previous_release: Path) -> None:
+    assert server.start(program=str(previous_release)).read(b"key") == b"1"
 
 
 def test_restored_directory_owns_its_wal(testbed: Testbed, server: Node) -> None:
