@@ -104,6 +104,8 @@ extension KVServer {
   /// The member's state. Reading `status.state` directly from another module would retain `status`.
   package var state: MemberState { status.state }
 
+  package var learnerReads: Bool { status.learnerReads.load(ordering: .acquiring) }
+
   package var readPath: ReadPath { status.readPath(boot_ns: bootNanoseconds()) }
 
   /// Whether no leader is known. A replica that has just started waits for its first probe instead.

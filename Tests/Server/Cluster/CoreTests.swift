@@ -9,11 +9,13 @@ import Testing
 @Suite struct CoreTests {
   @Test func aMemberCatchingUpServesOnlyStatusAndUnauthenticatedRequestsAndAVoterServesAll() {
     let served = MemberState.allCases.map { state in
-      RequestClass.allCases.filter { state.admission(of: $0) == .serve }
+      RequestClass.allCases.filter { state.admission(of: $0, learnerReads: false) == .serve }
     }
+    let withReads = RequestClass.allCases.filter { MemberState.learner.admission(of: $0, learnerReads: true) == .serve }
+    #expect(withReads == [.status, .snapshot, .local, .read])
     let expected: [MemberState: [RequestClass]] = [
       .joining: [.unauthenticated, .status], .rescuing: [.unauthenticated, .status],
-      .recovering: [.unauthenticated, .status], .learner: [.status, .snapshot, .local, .read],
+      .recovering: [.unauthenticated, .status], .learner: [.status, .snapshot, .local],
       .voter: RequestClass.allCases,
       .denied: [.unauthenticated], .diverged: [.unauthenticated, .status, .snapshot, .other],
     ]

@@ -66,7 +66,7 @@ final class SimulatedProcess {
   var node: RaftNode { runner.core.node }
 
   func admission(of request: RequestClass) -> Admission {
-    status.state.admission(of: request)
+    status.state.admission(of: request, learnerReads: status.learnerReads.load(ordering: .relaxed))
   }
 
   // The consensus thread.

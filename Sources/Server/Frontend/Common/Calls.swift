@@ -105,6 +105,7 @@ struct Calls {
   mutating func loadAuthState() {
     // The only member serves every RPC, because it has applied everything that was ever committed.
     chain.limits.state = isOnlyMember ? .voter : server.state
+    if _slowPath(chain.limits.state == .learner) { chain.limits.learnerReads = server.learnerReads }
     isAuthEnabled = server.status.users.isEnabled.load(ordering: .relaxed)
   }
 

@@ -10,6 +10,7 @@ package struct LimitsInterceptor: Interceptor {
   package private(set) var writesInFlight = 0
   /// Set at each batch. Every RPC of every frontend is checked against it here.
   package var state = MemberState.voter
+  package var learnerReads = false
 
   package init(writesMax: Int) { self.writesMax = writesMax }
 
@@ -22,7 +23,7 @@ package struct LimitsInterceptor: Interceptor {
     if _slowPath(state != .voter) { try admitRestricted(call) }
   }
 
-  func admission(of request: RequestClass) -> Admission { state.admission(of: request) }
+  func admission(of request: RequestClass) -> Admission { state.admission(of: request, learnerReads: learnerReads) }
 
   @inline(never)
   private func admitRestricted(_ call: Call) throws(StatusError) {

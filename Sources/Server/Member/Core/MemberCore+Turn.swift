@@ -127,7 +127,7 @@ extension MemberCore {
     return MemberView(
       state: lifecycle.state, term: max(1, node.standing.term), leader: leadership.leader,
       isLeaderless: leadership.isLeaderless(now_ns: now_ns), isLearner: lifecycle.isLearner,
-      isSoleVoter: lifecycle.isSoleVoter && isUp, isOnlyMember: isOnlyMember && isUp,
+      learnerReads: heldLease.isEnabled, isSoleVoter: lifecycle.isSoleVoter && isUp, isOnlyMember: isOnlyMember && isUp,
       isLogFull: log.isFull, logStall_ns: log.stall_ns(now_ns: now_ns), leaseEnd_ns: isUp ? lease.end_ns : 0,
       leaseFloor: lease.floor, leaseHolders: grants.isUnused ? 0 : grants.holderCount)
   }

@@ -103,6 +103,8 @@ package struct MemberView: Equatable {
   var leader: NodeID
   var isLeaderless: Bool
   var isLearner: Bool
+  /// See `MemberState.admission`.
+  var learnerReads = false
   var isSoleVoter: Bool
   /// See `ReadPath.onlyMember`.
   var isOnlyMember = false

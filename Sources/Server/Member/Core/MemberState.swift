@@ -39,13 +39,14 @@ package enum MemberState: UInt8, CaseIterable, Sendable {
     }
   }
 
-  package func admission(of request: RequestClass) -> Admission {
+  /// `learnerReads`: a learner serves linearizable reads, as it does with `--read-leases=all`.
+  package func admission(of request: RequestClass, learnerReads: Bool) -> Admission {
     switch self {
     case .bootstrapping: .reject(.catchingUp)
     case .joining, .rescuing, .recovering:
       request == .unauthenticated || request == .status ? .serve : .wait(.catchingUp)
     case .learner:
-      request == .local || request == .snapshot || request == .status || request == .read
+      request == .local || request == .snapshot || request == .status || (request == .read && learnerReads)
         ? .serve : .reject(.notForLearners)
     case .diverged: request == .local || request == .read || request == .otherOnKeys ? .reject(.corrupt) : .serve
     case .voter: .serve

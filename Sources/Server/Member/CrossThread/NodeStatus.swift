@@ -17,6 +17,8 @@ package final class NodeStatus: Sendable {
   package let isSoleVoter = Atomic<Bool>(true)
   /// See `ReadPath.onlyMember`.
   package let isOnlyMember = Atomic<Bool>(true)
+  /// See `MemberState.admission`.
+  package let learnerReads = Atomic<Bool>(false)
   /// See `MemberState.diverged`. The comparison thread writes it, and then wakes the core.
   package let isDiverged: Atomic<Bool>
   private let stateWord = Atomic<UInt8>(MemberState.bootstrapping.rawValue)
@@ -160,6 +162,7 @@ package final class NodeStatus: Sendable {
     logStall_ns.store(view.logStall_ns, ordering: .relaxed)
     reads.publishLease(until_ns: view.leaseEnd_ns, floor: view.leaseFloor)
     readLeaseHolders.store(view.leaseHolders, ordering: .relaxed)
+    learnerReads.update(to: view.learnerReads)
     isSoleVoter.update(to: view.isSoleVoter)
     isOnlyMember.update(to: view.isOnlyMember)
   }
