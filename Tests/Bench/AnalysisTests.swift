@@ -59,9 +59,23 @@ struct ResultIdentityTests {
   }
 
   @Test func resultAnalysisIgnoresTheInflatedRocksDBFileSizeThatOlderReleasesRecorded() {
-    #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0]) == nil)
-    #expect(Metric.size.value(["engine": "rocksdb", "file_bytes": 9.0, "conditions": ["thin": "1"]]) == 9)
-    #expect(Metric.size.value(["engine": "lmdb", "file_bytes": 9.0]) == 9)
+    func size(_ fields: [String: Any]) -> Double? {
+      Metric.size.value(upgraded(fields.merging(["test": "load", "file_bytes": 9.0]) { $1 }))
+    }
+    #expect(size(["engine": "rocksdb"]) == nil)
+    #expect(size(["engine": "rocksdb", "conditions": ["thin": "1"]]) == 9)
+    #expect(size(["engine": "lmdb"]) == 9)
+  }
+
+  @Test(arguments: ["requests_per_s", "events_per_s"]) func aFigureIsFoundUnderItsFormerName(rate: String) {
+    let line = upgraded(["test": "get", rate: 5.0, "p50_ns": 1_234.0, "p50_us": 1.2, "p99_us": 7.0])
+    #expect([Metric.rate, .p50, .p99].map { $0.value(line) } == [5, 1_234, 7_000])
+  }
+
+  @Test func aHeaderWithoutLabelsOrdersTheConfigurationsLikeItsPrograms() throws {
+    let header = #"{"suite": "engine", "programs": {"z": {}, "b": {}}}"#
+    let lines = ["b", "own", "z"].map { #"{"suite": "engine", "engine": "\#($0)", "test": "get", "ops_per_s": 1}"# }
+    #expect(try analysis(([header] + lines).joined(separator: "\n")).configurations == ["own", "z", "b"])
   }
 
   @Test func aBenchmarkedServerIsListedOnceEvenIfItsWorkloadsRanForDifferentDurations() throws {

@@ -50,7 +50,7 @@ package enum Metric: Hashable {
   package func value(_ line: [String: Any]) -> Double? {
     let found =
       switch self {
-      case .rate: line.number("ops_per_s") ?? line.number("requests_per_s") ?? line.number("events_per_s")
+      case .rate: line.number("ops_per_s")
       case .cpu: (line.number("server_cpu_us_per_request") ?? line.number("server_cpu_us_per_event")).map { $0 * 1e3 }
       case .upstreamCPU: line.number("upstream_cpu_us_per_request").map { $0 * 1e3 } ?? Metric.cpu.value(line)
       case .replicaCPU: line.number("replica_cpu_us_per_request").map { $0 * 1e3 }
@@ -59,18 +59,17 @@ package enum Metric: Hashable {
       // Reading nothing is the best result, but 0 has no ratio.
       case .diskReads: line.number("disk_bytes_read_per_op").map { max(1, $0) }
       case .memory: line.number("rss_peak_bytes")
-      // Before 0.5.0, which added `conditions`, RocksDB's size included the space that it reserves beyond its files.
-      case .size: line["conditions"] == nil && line.text("engine") == "rocksdb" ? nil : line.number("file_bytes")
-      case .maximum, .percentile: line.number(key + "_ns") ?? line.number(key + "_us").map { $0 * 1e3 }
+      case .size: line.number("file_bytes")
+      case .maximum, .percentile: line.number(key + "_ns")
       }
     return found.flatMap { (1e-9...1e18).contains($0) ? $0 : nil }
   }
 
-  /// Whether at least ten requests were slower than the percentile. Old engine lines have no count, but always had
-  /// enough samples for p99.
+  /// Whether at least ten requests were slower than the percentile. A line without a count, such as that of
+  /// `compact`, has enough samples for p99.
   package func hasEnoughSamples(_ line: [String: Any]) -> Bool {
     guard case .percentile = self, let slower else { return true }
-    return (line.number("samples") ?? line.number("requests") ?? 1000) * slower >= 10 - 1e-6
+    return (line.number("samples") ?? 1000) * slower >= 10 - 1e-6
   }
 
   /// Higher values are better.

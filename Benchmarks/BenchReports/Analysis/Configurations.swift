@@ -36,13 +36,9 @@ package struct Configurations {
   }
 
   /// The label's position in the run's header. The header has the user's order; measurements are shuffled.
+  /// Of the labels that it omits, targets come last and the others first.
   private func place(_ line: ResultLine) -> Int {
-    if let labels = runs[line.run]?.fields["labels"] as? [String] { return labels.firstIndex(of: line.label) ?? .max }
-    // An older header names only the configurations that have a binary or a library.
-    guard let text = runs[line.run]?.text, let found = text.range(of: JSONLine.quoted(line.label) + ":") else {
-      return line.isTarget ? .max : 0
-    }
-    return text.utf8.distance(from: text.startIndex, to: found.lowerBound)
+    (runs[line.run]?.fields["labels"] as? [String])?.firstIndex(of: line.label) ?? (line.isTarget ? .max : -1)
   }
 
   /// A suffix that distinguishes configurations with the same label. It is the first of these that is unique for each:

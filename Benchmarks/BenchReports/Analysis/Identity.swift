@@ -1,7 +1,7 @@
 // What a result has measured. Results are repetitions of each other if their load and their configuration are equal.
 //
-// Older files do not state everything. Such a property separates results only if two of them state different values for
-// it and are otherwise equal. So a field that a file lacks never separates its repetitions from those of a newer file.
+// A property may be unknown. It separates results only if two of them state different values for it and are otherwise
+// equal. So a field that a file lacks never separates its repetitions from those of a file that has it.
 import BenchDrivers
 
 /// Identifies a result within its run.
@@ -11,7 +11,7 @@ package struct MeasurementID: Hashable {
   private let repetition: Int
 
   package init(_ fields: [String: Any], repetition: Int) {
-    (load, label, self.repetition) = (Load(withImpliedAxes(fields)), fields.text("label"), repetition)
+    (load, label, self.repetition) = (Load(upgraded(fields)), fields.text("label"), repetition)
   }
 }
 
@@ -78,14 +78,16 @@ extension ResultLine {
 
   var conditions: [String: Any] { fields["conditions"] as? [String: Any] ?? [:] }
 
-  /// A condition in words. Empty if it is not set, and nil if the line is too old to state it.
+  /// A condition in words. Empty if it is not set, and nil if the line does not say.
   fileprivate func condition(_ name: String) -> String? {
     if name == "memory" { return fields.number(name).map { readable($0) + "B of memory" } ?? "" }
-    if Self.conditionFields.contains(name) { return (fields[name] as? String).flatMap { $0 == "unknown" ? nil : $0 } }
+    if Self.conditionFields.contains(name) {
+      return (fields[name] as? String).flatMap { ["", "unknown"].contains($0) ? nil : $0 }
+    }
     return fields["conditions"] == nil ? nil : conditions[name].map { "\(name) \($0)" } ?? ""
   }
 
-  /// The settings that every release records. CPU pinning is omitted because it depends on the machine. An engine's options
+  /// The settings that every result states. CPU pinning is omitted because it depends on the machine. An engine's options
   /// are in `config`.
   fileprivate var settings: [String] {
     let told = (fields["config"] as? String ?? "").components(separatedBy: "; ")

@@ -15,7 +15,7 @@ package struct Load: Hashable, Comparable {
 
   /// `host` names the machine if the files come from several machines.
   package init(_ line: [String: Any], host: String = "") {
-    // Ignore `n` for watch results: it follows from the other fields, and old lines do not state it.
+    // Ignore `n` for watch results: it follows from the other fields.
     let ignored = line.text("suite") == "watch" ? "n" : ""
     values = Self.fields.map { $0 == "host" ? host : $0 == ignored ? "" : line.text($0) }
   }
@@ -122,11 +122,18 @@ package struct Load: Hashable, Comparable {
     }
   }
 
+  /// The sizes that the name of a shape implies.
+  static func usualSizes(shape: String) -> [String: Int] {
+    [
+      "key_bytes": ["random8": 8, "paths": 120, "uuid": 36][shape] ?? 24,
+      "value_bytes": ["value16": 16, "value1k": 1024, "value16k": 16_384, "ycsb": 1000][shape] ?? 256,
+    ]
+  }
+
   /// A title such as `40,000 reads/s`, followed by the fields that `isNamed` selects.
   fileprivate func name(varyingInShape: Set<String>, _ isNamed: (String) -> Bool) -> String {
     func part(_ field: String, always: Bool = false) -> String { always || isNamed(field) ? phrase(field) : "" }
-    // A named shape implies its usual sizes.
-    let implied = isNamed("shape") ? impliedSizes(shape: self["shape"]) : [:]
+    let implied = isNamed("shape") ? Self.usualSizes(shape: self["shape"]) : [:]
     let hasTable = RecordShape(rawValue: self["shape"]).map { !Dataset(shape: $0).hasComputedKeys } ?? false
     func size(_ field: String) -> String {
       Int(self[field]) == implied[field] || isNamed("shape") && hasTable && !varyingInShape.contains(field)

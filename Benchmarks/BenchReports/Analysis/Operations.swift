@@ -5,18 +5,11 @@ import BenchDrivers
 extension ResultLine {
   /// Fields that describe the whole measurement rather than one operation.
   private static let mergedFields: Set = [
-    "by_operation", "intervals", "requests_per_s", "p50_us", "p99_us", "p999_us", "server_cpu",
-    "server_cpu_us_per_request", "upstream_cpu_us_per_request", "replica_cpu_us_per_request",
-    "disk_bytes_per_write", "disk_bytes_read_per_op", "rss_peak_bytes",
+    "by_operation", "intervals", "server_cpu", "server_cpu_us_per_request", "upstream_cpu_us_per_request",
+    "replica_cpu_us_per_request", "disk_bytes_per_write", "disk_bytes_read_per_op", "rss_peak_bytes",
   ]
 
-  /// Before 0.4.0, `ycsb` wrote a field for each operation.
-  private var entries: [[String: Any]] {
-    fields["by_operation"] as? [[String: Any]]
-      ?? YCSBStep.allCases.compactMap { step in
-        (fields[step.rawValue] as? [String: Any])?.merging(["operation": step.rawValue]) { $1 }
-      }
-  }
+  private var entries: [[String: Any]] { fields["by_operation"] as? [[String: Any]] ?? [] }
 
   private var measuredEntries: [[String: Any]] { entries.filter { $0.flag("beside") != true } }
 

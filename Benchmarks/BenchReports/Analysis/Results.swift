@@ -1,23 +1,20 @@
-// Reads and merges result files of any version, and assigns each line to its run.
+// Reads and merges result files, and assigns each line to its run.
 import BenchDrivers
 import Foundation
 
 /// A run's header line, which applies to all its results.
 struct Run {
   let fields: [String: Any]
-  let text: String
 
-  /// Identifies the machine: by a hash, or by its hardware in older files.
-  var host: String {
-    (fields["host"] as? String) ?? ["cpu", "cores", "memory_bytes"].map { fields.text($0) }.joined(separator: " ")
-  }
+  /// Identifies the machine.
+  var host: String { fields.text("host") }
 
-  /// The version and SHA-256 of each configuration's binary. Older files have none.
+  /// The version and SHA-256 of each configuration's binary.
   var programs: [String: Any] { fields["programs"] as? [String: Any] ?? [:] }
 
   func program(_ label: String) -> [String: Any] { programs[label] as? [String: Any] ?? [:] }
 
-  /// Identifies a configuration's binaries, including that of its replicas. Empty in older files.
+  /// Identifies a configuration's binaries, including that of its replicas. Empty if they are unknown.
   func hashes(_ label: String) -> String { program(label).text("sha256") + program(label).text("replica_sha256") }
 }
 
@@ -25,20 +22,17 @@ struct Run {
 package struct ResultLine {
   /// The run's ID. A file can hold several runs, and a run can appear in several files.
   package let run: String
-  package fileprivate(set) var fields: [String: Any]
+  package let fields: [String: Any]
   /// The JSON text. Empty for a line that was derived for one operation.
   package let text: String
   package let pauses: PauseExposure?
 
-  /// Before schema 3, saturation meant that over 3 % of requests had no response.
-  package var isSaturated: Bool {
-    fields.flag("saturated") ?? ((fields.number("unanswered") ?? 0) > 0.03 * (fields.number("offered") ?? .infinity))
-  }
+  package var isSaturated: Bool { fields.flag("saturated") == true }
 
   package var program: String { fields.text(fields["server"] == nil ? "engine" : "server") }
 
   /// The configuration's name.
-  package var label: String { fields["label"] == nil ? program : fields.text("label") }
+  package var label: String { fields.text("label") }
 
   /// True for Needletail, false for a comparison system.
   package var isNeedletailSystem: Bool {
@@ -59,14 +53,12 @@ package struct ResultLine {
   }
 
   /// True for a server that the benchmark did not start.
-  package var isTarget: Bool {
-    fields["target"] is String || fields.text("config").hasPrefix("not started by this program")
-  }
+  package var isTarget: Bool { fields["target"] is String }
 }
 
 extension ResultLine {
   package init(_ fields: [String: Any], run: String = "", text: String = "") {
-    self.init(run: run, fields: withImpliedAxes(fields), text: text, pauses: PauseExposure(fields))
+    self.init(run: run, fields: fields, text: text, pauses: PauseExposure(fields))
   }
 
   /// The delay and the leader's site. Each is empty if the cluster has none.
@@ -124,7 +116,7 @@ package struct Results {
     try parse(Data(text.utf8), "the results")
   }
 
-  /// Whether a run has stopped before its last measurement. Files before 0.5.0 cannot show that.
+  /// Whether a run has stopped before its last measurement. Only a run with `marks_end` can show that.
   var isUnfinished: Bool {
     runs.contains { $0.value.fields.flag("marks_end") == true && ends[$0.key]?.isMarked != true }
   }
@@ -166,13 +158,11 @@ package struct Results {
     if fields["test"] == nil {
       run = (fields["run"] as? String) ?? text
       if runs[run] == nil { order.append(run) }
-      runs[run] = Run(fields: fields, text: text)
+      runs[run] = Run(fields: upgraded(fields, text: text))
     } else {
       let (id, order) = ((fields["run"] as? String) ?? run, fields.number("order") ?? 0)
       if order >= ends[id]?.order ?? 0 { ends[id] = (order, fields.flag("finished") == true) }
-      var line = ResultLine(fields, run: id, text: text)
-      // Older files state the file system only in the header.
-      if fields["filesystem"] == nil, !line.isTarget { line.fields["filesystem"] = runs[id]?.fields["filesystem"] }
+      let line = ResultLine(upgraded(fields, header: runs[id]?.fields ?? [:]), run: id, text: text)
       // A file that is given twice must not double the repetitions.
       if seen.insert(line.run + text).inserted { lines += [line] + line.operationLines }
     }

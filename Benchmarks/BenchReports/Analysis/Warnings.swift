@@ -48,7 +48,8 @@ extension Analysis {
     let handicaps = results.lines.compactMap { line in
       (line.fields["handicap"] as? String).map { "\(line.label): \($0), which is slower." }
     }
-    return found.compactMap { $0 } + networkWarnings + coldWarnings + missingPercentiles
+    let flaws = results.lines.compactMap { ($0.fields["flaw"] as? String)?.sanitized }.distinct
+    return found.compactMap { $0 } + networkWarnings + flaws + coldWarnings + missingPercentiles
       + (Set(handicaps).sorted() + results.remarks).map(\.sanitized)
   }
 
@@ -70,9 +71,6 @@ extension Analysis {
     let warmed = gets.filter { thin($0) == thinnest && Metric.p50.value($0.fields) ?? .infinity < 15_000 }
       .map(\.label.sanitized)
     let found: [String?] = [
-      lines.contains(where: \.isSampled)
-        ? "Releases before 0.6.0 omit the first reads from their cold latencies, which are too low. Measure again."
-        : nil,
       warmed.isEmpty
         ? nil
         : "Most gets of \(Set(warmed).sorted().joined(separator: ", ")) found a page that an earlier read had cached. "

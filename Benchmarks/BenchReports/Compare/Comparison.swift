@@ -94,8 +94,8 @@ struct Comparison {
       }.sorted()
   }
 
-  /// Describes a result whose read consistency differs between the files, if there is one. The default for gRPC reads
-  /// changed after 0.2.0, and silently skipping these results would hide a regression.
+  /// Describes a result whose read consistency differs between the files, if there is one. Silently skipping such
+  /// results would hide a regression.
   private static func consistencyMismatch(_ old: ResultFile, _ new: ResultFile) -> String? {
     let added = new.participants.keys.filter { old.participants[$0] == nil }
     return old.participants.keys.filter { new.participants[$0] == nil }.flatMap { before in

@@ -10,7 +10,7 @@ struct Cell: Hashable {
   var reads: String
   /// Needletail, its replicas or a target. The others are comparison systems, which reveal changes of the machine.
   let isSubject: Bool
-  /// The prefix of a target's own keys. Nil for other records, and before 0.7.0.
+  /// The prefix of a target's own keys. Nil for other records, or if it is unknown.
   var prefix: String?
 }
 
@@ -31,7 +31,7 @@ struct ResultFile {
   /// The suffix that `--against` adds to the label of the older binary.
   private static let before = " before"
 
-  private(set) var participants: [Cell: ConfigurationResults] = [:]
+  var participants: [Cell: ConfigurationResults] = [:]
   let isUnfinished: Bool
   private(set) var hosts: Set<String> = []
   /// The SHA-256 of the server binaries, by label.
@@ -73,23 +73,6 @@ struct ResultFile {
     participants = cells.mapValues { ConfigurationResults(label: $0[0].label, lines: $0) }
   }
 
-  /// Gives the results of a release that did not record the prefix that of their counterpart in `other`, if they have
-  /// exactly one.
-  func withPrefixes(of other: ResultFile) -> ResultFile {
-    var file = self
-    for (cell, participant) in participants where cell.prefix == nil && cell.load["data"] == "existing" {
-      let counterparts = other.participants.keys.filter { candidate in
-        var bare = candidate
-        bare.prefix = nil
-        return bare == cell
-      }
-      guard counterparts.count == 1, participants[counterparts[0]] == nil else { continue }
-      file.participants[cell] = nil
-      file.participants[counterparts[0]] = participant
-    }
-    return file
-  }
-
   /// Splits an `--against` run into its old and new binaries. Their repetitions are paired.
   func sides() throws -> (old: ResultFile, new: ResultFile) {
     var (old, new) = (self, self)
@@ -114,9 +97,6 @@ struct ResultFile {
 }
 
 extension ResultLine {
-  /// The most keys that were to be read from a target. Before 0.7.0, only their actual number is known. Nil for other
-  /// records.
-  fileprivate var existingLimit: String? {
-    fields.text("data") == "existing" ? fields.text(fields["existing_limit"] == nil ? "n" : "existing_limit") : nil
-  }
+  /// The most keys that were to be read from a target. Nil for other records.
+  fileprivate var existingLimit: String? { fields.text("data") == "existing" ? fields.text("existing_limit") : nil }
 }
