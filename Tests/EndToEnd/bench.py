@@ -184,7 +184,7 @@ def histograms(report, name, lines):
     bad = []
     for line in lines:
         places = histogram(line["latency_hdr"])
-        p50 = line["p50_ns"] if "p50_ns" in line else line["p50_us"] * 1000
+        p50 = line["p50_ns"]
         if sum(count for _, count in places) != line["samples"] or not 0.98 * p50 - 1 <= median_of(places) <= 1.02 * p50 + 1:
             bad.append((line, places[:5]))
     report.check(lines and not bad, f"{name}: lines hold the whole histogram", bad[:1])
@@ -218,10 +218,10 @@ def standstill(report, bench, programs, folder):
         11_000 < line["offered"] < 13_000 and line["samples"] == line["offered"] and line["loop"] == "open",
         "open loop: as many requests as asked for, whatever the server does", line)
     report.check(
-        3_000 <= waited <= 4_400 and line["p999_us"] > 800_000, "open loop: its p99.9 tells that the server stood still", (waited, line))
+        3_000 <= waited <= 4_400 and line["p999_ns"] > 800_000_000, "open loop: its p99.9 tells that the server stood still", (waited, line))
     line, places = stopped(report, bench, programs, folder)
     report.check(
-        places[-1][0] > 800_000_000 and line["p999_us"] < 800_000 and line["loop"] == "closed",
+        places[-1][0] > 800_000_000 and line["p999_ns"] < 800_000_000 and line["loop"] == "closed",
         "closed loop: its p99.9 does not tell of it", (places[-1], line))
 
 
@@ -240,8 +240,8 @@ def visits(report, bench, programs, folder):
     with open(out.replace("jsonl", "csv"), encoding="utf-8", newline="") as table:
         rows = list(csv.DictReader(table))
     report.check(
-        [(row["test"], float(row["requests_per_s"]), row["label"]) for row in rows]
-        == [(line["test"], line["requests_per_s"], line["label"]) for line in lines], "--csv: has the same figures", rows)
+        [(row["test"], float(row["ops_per_s"]), row["label"]) for row in rows]
+        == [(line["test"], line["ops_per_s"], line["label"]) for line in lines], "--csv: has the same figures", rows)
     server.stop()
 
 
@@ -438,7 +438,8 @@ def ycsb(report, bench, programs, folder, reps):
     for line in lines:
         sums.setdefault((line["test"], line["rep"]), set()).add(line["checksum"])
     report.check(len(set.union(*sums.values())) == 6 * reps and all(len(some) == 1 for some in sums.values()), "ycsb: equal checksums", sums)
-    updates = sum(line["update"]["samples"] for line in lines if line["label"] == "redis" and line["test"] == "a")
+    updates = sum(entry["samples"] for line in lines if line["label"] == "redis" and line["test"] == "a"
+                  for entry in line["by_operation"] if entry["operation"] == "update")
     report.check(450 * reps < updates < 550 * reps, "ycsb: half of workload a's operations are updates", updates)
     done, lines = engine(bench, folder, "--engines", "backend", "--n", "3000", "--tests", "fillrandom,readrandom,miss")
     report.check({line["test"] for line in lines} == {"load", "get", "miss"}, "engine: knows db_bench's names", lines)
@@ -516,7 +517,7 @@ def run(report, programs, folder, options, rng):
         report.check(sorted(line["test"] for line in lines) == sorted(LONG_WRITES), "engine: the long write tests", done.stderr)
         writes = [test for test in WRITES if test not in LONG_WRITES]
         sample = ["--tests", ",".join(writes + READS), "--thin", "16"]
-    done, lines = results(report, "engine", [bench, "engine", "--n", "3000", "--reps", str(reps), "--threads", "1,2", "--json", *sample], folder)
+    done, lines = results(report, "engine", [bench, "engine", "--n", "3000", "--reps", str(reps), "--threads", "1,2", *sample], folder)
     if done:
         wanted = {(engine, test, threads, rep) for engine in ENGINES for rep in range(1, reps + 1)
                   for test, threads in [(test, 1) for test in writes] + [(test, n) for test in READS for n in (1, 2)]}
@@ -561,14 +562,14 @@ def run(report, programs, folder, options, rng):
         report.check(
             not re.search(rb"CPU\d", done.stderr), "server: the table's columns stand apart", done.stderr)
         report.check(found == wanted, "server: every test on every server", wanted ^ found)
-        bad = figures(lines, ("requests_per_s", "p50_us", "p99_us", "server_cpu_us_per_request"))
+        bad = figures(lines, ("ops_per_s", "p50_ns", "p99_ns", "server_cpu_us_per_request"))
         report.check(not bad, "server: every figure is one", bad[:3])
     done, lines = results(
         report, "mvcc", [bench, "mvcc", "--needletail", programs.server, "--n", "1000", "--seconds", "0.05", "--reps", "1"], folder)
     if done:
         tests = {"range100", "range10000", "limit1", "past", "compact", "restart", "restartkilled", "memory"}
         report.check({line["test"] for line in lines} == tests, "mvcc: every test", lines)
-        bad = figures([line for line in lines if "p50_us" in line], ("requests_per_s", "p50_us", "p99_us"))
+        bad = figures([line for line in lines if "p50_ns" in line], ("ops_per_s", "p50_ns", "p99_ns"))
         report.check(not bad, "mvcc: every figure is one", bad[:3])
     done, lines = results(
         report, "watch",
@@ -577,7 +578,7 @@ def run(report, programs, folder, options, rng):
         wanted = {(layout, count) for layout in ("one", "spread") for count in (1, 100)}
         found = {(line["test"], line["watchers"]) for line in lines}
         report.check(found == wanted, "watch: every number of watchers in every layout", wanted ^ found)
-        bad = figures(lines, ("events_per_s", "p50_us", "p99_us", "server_cpu_us_per_event"))
+        bad = figures(lines, ("ops_per_s", "p50_ns", "p99_ns", "server_cpu_us_per_event"))
         report.check(not bad, "watch: every figure is one", bad[:3])
     report.check(not left(folder), "nothing is left behind", left(folder))
 

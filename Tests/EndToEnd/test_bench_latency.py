@@ -143,8 +143,6 @@ def test_operations_of_each_workload(bench: Bench, system: str) -> None:
         assert all(ENTRY_FIELDS <= set(entry) for entry in entries.values())
         assert sum(entry["requests"] for entry in entries.values()) == total
         assert sum(entry["per_s"] for entry in entries.values()) == pytest.approx(row["ops_per_s"], rel=0.01)
-        if system.startswith("ycsb"):
-            assert all(row[name]["p50_ns"] == entry["p50_ns"] for name, entry in entries.items()), "the fields of 0.3.0 remain"
 
 
 def test_a_single_test_is_its_own_operation(bench: Bench) -> None:

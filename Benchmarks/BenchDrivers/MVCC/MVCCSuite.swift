@@ -139,7 +139,7 @@ package final class MVCCSuite {
     var (quiet, busy): ([Double], [Double]) = ([], [])
     for slice in 0..<max(4, Int(seconds * 4)) {
       let result = try drive(.get, length, connections: 8, depth: 1, seed: UInt64(slice))
-      if slice > 0 { quiet.append(Double(result.latencies.valueAtPercentile(99)) / 1e3) }
+      if slice > 0 { quiet.append(Double(result.latencies.valueAtPercentile(99))) }
     }
     let newest = try revision(of: try caller.call(.range, message(key: [1], end: [])))
     let removal = CompactionOutcome()
@@ -154,7 +154,7 @@ package final class MVCCSuite {
     var rates: [Double] = []
     while removal.outcome == nil {
       let result = try drive(.get, length, connections: 8, depth: 1, seed: UInt64(busy.count + 100))
-      busy.append(Double(result.latencies.valueAtPercentile(99)) / 1e3)
+      busy.append(Double(result.latencies.valueAtPercentile(99)))
       rates.append(Double(result.requests) * 1e9 / Double(result.nanoseconds))
     }
     // The last slice may have continued after the end of the compaction.
@@ -162,13 +162,13 @@ package final class MVCCSuite {
     let took = Double(try removal.outcome?.get() ?? 0) / 1e9
     var line = begin(rate: median(Array(rates.prefix(busy.count))))
     line.add("removal_s", figure: took)
-    line.add("p99_us_without", figure: median(quiet))
-    line.add("p99_us", figure: median(busy))
+    line.add("p99_ns_without", figure: median(quiet))
+    line.add("p99_ns", figure: median(busy))
     line.add("p99_ratio", figure: median(busy) / median(quiet))
     return Trial.Attempt(
       fields: line,
       text: "compacted in \(JSONLine.figure(took)) s; p99 of gets "
-        + "\(duration(UInt64(median(quiet) * 1e3))) before, \(duration(UInt64(median(busy) * 1e3))) during the compaction"
+        + "\(duration(UInt64(median(quiet)))) before, \(duration(UInt64(median(busy)))) during the compaction"
     )
   }
 
@@ -234,8 +234,7 @@ package final class MVCCSuite {
     let rate = Double(timed.requests) / timed.seconds
     var line = begin(rate: rate)
     line.add("requests", timed.requests)
-    line.add("requests_per_s", figure: rate)
-    line.add(timed.latencies, microseconds: true)
+    line.add(timed.latencies)
     more(&line)
     return Trial.Attempt(
       fields: line,

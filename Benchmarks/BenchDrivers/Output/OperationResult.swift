@@ -26,7 +26,7 @@ package struct OperationResult {
     line.add("requests", requests)
     line.add("errors", errors)
     line.add("per_s", figure: rate)
-    line.add(latencies, microseconds: false)
+    line.add(latencies)
     if let intervals { line.add("intervals", intervals) }
     return line
   }

@@ -15,15 +15,14 @@ extension Histogram<UInt64> {
 
 extension JSONLine {
   /// Adds the sample count, p50, p99, p99.9, the maximum and the histogram. p99.9 is null if fewer than ten samples are
-  /// slower. `microseconds` adds the fields of schema 2.
-  package mutating func add(_ latencies: Latencies, microseconds: Bool) {
+  /// slower.
+  package mutating func add(_ latencies: Latencies) {
     add("samples", Int(latencies.totalCount))
     for (name, percentile) in [("p50", 50), ("p99", 99), ("p999", 99.9)] {
       let value =
         latencies.totalCount == 0 || name == "p999" && !latencies.isMeaningful(percentile)
         ? .nan : Double(latencies.valueAtPercentile(percentile))
       add(name + "_ns", figure: value)
-      if microseconds { add(name + "_us", figure: value / 1e3) }
     }
     if latencies.totalCount == 0 { add("max_ns", figure: .nan) } else { add("max_ns", Int(latencies.max)) }
     add("latency_hdr", latencies.encoded)

@@ -37,10 +37,9 @@ extension Fanout {
     var line = JSONLine()
     line.add("puts", result.puts)
     line.add("events", result.events)
-    line.add("events_per_s", figure: rate)
     line.add("ops_per_s", figure: rate)
     line.add("errors", 0)
-    line.add(result.latencies, microseconds: true)
+    line.add(result.latencies)
     line.add("server_cpu_us_per_event", figure: cost)
     line.add("server_cpu_us_per_put", figure: putCost)
     return Trial.Attempt(

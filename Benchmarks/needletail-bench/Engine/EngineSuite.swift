@@ -206,7 +206,7 @@ final class EngineSuite {
     var line = JSONLine()
     line.add("ops_per_s", figure: rate)
     line.add("errors", 0)
-    line.add(latencies, microseconds: false)
+    line.add(latencies)
     line.add(checksum: checksum)
     line.add("client_cpu", figure: usage.clientShare)
     line.add("foreign_cpu", figure: usage.foreign)

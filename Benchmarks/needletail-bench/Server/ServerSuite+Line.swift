@@ -139,9 +139,8 @@ extension ServerSuite {
     line.add("requests", result.requests)
     line.add("errors", result.errors)
     line.add("misses", min(result.misses, result.requests))
-    line.add("requests_per_s", figure: result.rate)
     line.add("ops_per_s", figure: result.rate)
-    line.add(result.latencies, microseconds: true)
+    line.add(result.latencies)
     if result.reachedWriteLimit { line.add("stopped_by", "write limit") }
   }
 }

@@ -72,14 +72,8 @@ final class YCSBSuite {
     line.add("operations", result.operations)
     line.add("ops_per_s", figure: result.rate)
     line.add("errors", 0)
-    line.add(all, microseconds: false)
+    line.add(all)
     let operations = result.operationResults
-    // Tools that were written for 0.3.0 read these fields.
-    for operation in operations {
-      var part = JSONLine()
-      part.add(operation.latencies, microseconds: false)
-      line.add(operation.name, part)
-    }
     line.add("by_operation", operations.map(\.line))
     if let measurement = result.server {
       line.add("seconds", figure: Double(measurement.result.nanoseconds) / 1e9)
