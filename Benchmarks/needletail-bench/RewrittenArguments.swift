@@ -71,7 +71,7 @@ struct RewrittenArguments {
     let end = words.firstIndex(of: "--") ?? words.count
     return (0..<end).filter { words[$0].hasPrefix("--") }.compactMap { index in
       let parts = words[index].dropFirst(2).split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-      let name = parts[0] == "ask" ? "endpoint" : String(parts[0])
+      let name = String(parts[0])
       if parts.count == 2 { return Option(name: name, value: String(parts[1]), words: index..<index + 1) }
       guard index + 1 < end, !words[index + 1].hasPrefix("--") else { return nil }
       return Option(name: name, value: words[index + 1], words: index..<index + 2)

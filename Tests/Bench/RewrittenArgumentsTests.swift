@@ -10,7 +10,7 @@ struct RewrittenArgumentsTests {
 
   @Test(arguments: [
     ("server --tests get --n 5 --tests=put,get", "server --n 5 --tests=get,put"),
-    ("server --ask leader --endpoint b", "server --endpoint=leader,b"),
+    ("server --endpoint leader --endpoint b", "server --endpoint=leader,b"),
     ("matrix --tls smoke --tls no", "matrix smoke --tls=yes,no"),
     ("engine --threads 1 --threads 2", "engine --threads=1,2"),
     ("compare a b --metrics p50 --metrics cpu", "compare a b --metrics=p50,cpu"),

@@ -19,8 +19,7 @@ SCHEMA_3 = {
     "label": str, "test": str, "n": int, "value_bytes": int, "key_bytes": int, "rep": int, "ops_per_s": int | float, "errors": int,
     "p50_ns": int, "p99_ns": int, "p999_ns": int | None, "max_ns": int, "latency_hdr": str, "members": int, "tls": bool, "auth": bool,
     "endpoint": str, "reads": str, "distribution": str, "cache": str, "client_threads": int, "client_bound": bool,
-    # The fields of release 0.2.0 are still written.
-    "requests_per_s": int | float, "p50_us": int | float, "p99_us": int | float, "config": str,
+    "config": str,
 }
 
 
@@ -59,8 +58,8 @@ def page(bench: Bench) -> str:
     ({"configuration": "TARGET, flags: [--reactors, 1]"}, "", "line 3: 'flags'"),
     ({}, "--rates 500", "--rates"),
 ], ids=lambda value: value if isinstance(value, str) else "")
-def test_setting_without_effect_is_warned_about(bench: Bench, parts: dict[str, str], flags: str, place: str) -> None:
-    assert re.findall("warning: m.yaml: (.*) has no effect", dry_run(bench, matrix(**parts), flags)) == [place]
+def test_setting_without_effect_is_rejected(bench: Bench, parts: dict[str, str], flags: str, place: str) -> None:
+    assert re.findall("m.yaml: (.*) is not supported .*: it needs", dry_run(bench, matrix(**parts), flags, status=1)) == [place]
 
 
 REJECTED: dict[str, tuple[dict[str, str], str]] = {
@@ -199,6 +198,7 @@ ask: {latency: p99.9}
     for row in run.rows:
         assert [name for name, kind in SCHEMA_3.items() if name not in row or not isinstance(row[name], kind)] == []
         assert 0 < row["p50_ns"] <= row["p99_ns"] <= row["max_ns"]
+        assert not row.keys() & {"requests_per_s", "p50_us", "p99_us", "p999_us"}, "each figure has one name"
     html = page(bench)
     assert len(set(run.values("label"))) == 4 and all(label in html for label in run.values("label"))
 

@@ -173,7 +173,7 @@ def test_reads_are_linearizable_by_default(bench: Bench) -> None:
 
 @pytest.mark.parametrize(("server", "flags", "asked", "is_linearizable"), [
     ("needletail-grpc", "", [1], True),
-    ("needletail", "--ask follower", [0], True),
+    ("needletail", "--endpoint follower", [0], True),
     ("needletail-grpc", "--endpoint all --reads serializable", [0, 0, 1], False),
 ])
 def test_endpoint_and_consistency(bench: Bench, server: str, flags: str, asked: list[int], is_linearizable: bool) -> None:

@@ -63,8 +63,8 @@ package struct EngineRead: Codable {
 
   package var title: String { (["\(testName) × \(threads)"] + details).joined(separator: ", ") }
 
-  /// The estimated duration. `RunEstimate` corrects it during the run. It errs low for reads from disk, because a
-  /// higher one would reject matrices whose budget earlier releases accept.
+  /// The estimated duration. `RunEstimate` corrects it during the run. It errs low for reads from disk, so that
+  /// a budget does not reject a matrix that a fast disk finishes in time.
   package func seconds(_ n: UInt64) -> Double {
     let warmUp = reopens ? Double(n) * 0.6e-6 : 0
     let preparation = test.getsEachKeyOnce ? 1 : 0.1

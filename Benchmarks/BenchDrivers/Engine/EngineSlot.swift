@@ -41,8 +41,7 @@ extension Setup<EngineName> {
   private static var storeName: String {
     let (dataset, plain) = (Record.dataset, Dataset(shape: Record.dataset.shape))
     if dataset.source != .generated, let table = Record.table { return "file-\(table.hash)" }
-    // The name includes the key and value sizes only if they differ from the shape's defaults, so that stores kept by
-    // earlier releases are found.
+    // The name includes the key and value sizes only if they differ from the shape's defaults.
     let isResized = dataset.keySize != nil || dataset.valueSizes != plain.valueSizes
     let mix = dataset.valueSizes.isConstant ? "" : "-\(stableHash(dataset.valueSizes.name))"
     return "\(dataset.shape)-\(dataset.count)" + (isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)\(mix)" : "")

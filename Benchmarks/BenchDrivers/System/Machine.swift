@@ -29,7 +29,7 @@ package enum Machine {
     return line
   }
 
-  /// The commit that a needletail binary prints with `--version`. Releases up to 0.2.0 print none.
+  /// The commit that a needletail binary prints with `--version`, or `unknown` if it prints none.
   static func commit(of path: String) -> String {
     let prefix = "Git SHA: "
     let line = output(path, ["--version"])?.split(separator: "\n").first { $0.hasPrefix(prefix) }

@@ -65,7 +65,6 @@ struct EngineCommand: ParsableCommand {
   @Option(help: "Number of repetitions.") var reps = 5
   @Flag(help: "Repeat each read test while another thread overwrites records.")
   var writer = false
-  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
   @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
   @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?

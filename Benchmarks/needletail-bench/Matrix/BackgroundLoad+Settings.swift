@@ -14,7 +14,7 @@ extension BackgroundLoad {
       test.row.limit != nil ? try settings.value("limit", "a number from 1 to 1M") { parseCount($0, limits) } : nil
     let rates = try settings.values("rate", "a rate in requests/s, or a list of rates", rate) ?? []
     let endpoints = try settings.values("endpoint", MemberChoice.expected, MemberChoice.init)
-    _ = try settings.finish("for this test")
+    try settings.finish("for this test")
     return axis(test, limit: limit, rates: rates, endpoints: endpoints)
   }
 

@@ -19,7 +19,7 @@ extension Matrix {
         "name", "question", "ask", "records", "configurations", "test", "tests", "limit", "distribution",
         "workload-file", "operations", "loads", "repetitions", "seconds", "budget",
       ], directory: directory)
-    self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags, &warnings))
+    self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags))
     self.warnings = warnings
     question = try top.value("question", "a sentence") { $0 } ?? ""
     if let ask = top["ask"] {
@@ -30,16 +30,16 @@ extension Matrix {
     records = try nestedRecords(top) ?? records
     try readWorkloads(top)
     try readLoads(top)
-    self.warnings += try top.finish(servers.isEmpty ? "for engines" : "together with the other settings")
+    try top.finish(servers.isEmpty ? "for engines" : "together with the other settings")
   }
 
-  private mutating func nestedRecords(_ parent: Settings) throws -> Records? {
+  private func nestedRecords(_ parent: Settings) throws -> Records? {
     guard let entry = parent["records"] else { return nil }
     let names = ["n", "shape", "key-size", "value-size", "prefix", "data-file", "existing"]
     let settings = try parent.nested(entry.node, line: entry.line, "'records'", names)
     var blank = Matrix(name: name, subject: subject)
     try blank.readRecords(settings)
-    warnings += try settings.finish(blank.recordsContext)
+    try settings.finish(blank.recordsContext)
     return blank.records
   }
 
@@ -58,7 +58,7 @@ extension Matrix {
 
   // MARK: Configurations
 
-  private static func subject(_ top: Settings, _ flags: Settings, _ warnings: inout [String]) throws -> Subject {
+  private static func subject(_ top: Settings, _ flags: Settings) throws -> Subject {
     guard case .mapping(let configurations) = try top.required("configurations").node, !configurations.isEmpty else {
       throw top.error(
         "configurations",
@@ -87,7 +87,7 @@ extension Matrix {
         setup.wrapper = try settings.values("under", "a command and its arguments") { $0 } ?? []
         servers += try setup.variants(settings)
       }
-      warnings += try settings.finish("in the configuration '\(one.name)'")
+      try settings.finish("in the configuration '\(one.name)'")
     }
     guard servers.isEmpty || engines.isEmpty else {
       throw top.error("configurations", "mixes servers and engines: put them in separate matrices")
@@ -140,7 +140,7 @@ extension Matrix {
     }
   }
 
-  private mutating func engineLoad(_ settings: Settings) throws -> Load {
+  private func engineLoad(_ settings: Settings) throws -> Load {
     var load = Load(withWriter: try settings.boolean("writer") ?? false, inProcesses: settings.has("processes"))
     if load.inProcesses, settings.has("threads") {
       throw settings.error("processes", "cannot be combined with 'threads'")

@@ -70,9 +70,7 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: ArgumentHelp("The leader's site. The default is a.", valueName: "site")) var leader: String?
   @Option(help: "Needletail read replicas between the clients and each cluster, 0 to 7. The default is 0.")
   var replicas: String?
-  @Option(
-    name: [.customLong("endpoint"), .customLong("ask")],
-    help: "The member that clients use: leader, follower, all, or a site such as b.")
+  @Option(help: "The member that clients use: leader, follower, all, or a site such as b.")
   var endpoint: String?
   @Option(help: "How clients connect: tcp (the default), unix, or tcp,unix.") var socket: String?
   @Option(help: switchHelp("Start the servers with a generated certificate, and connect over TLS.")) var tls: String?
@@ -136,7 +134,7 @@ extension Matrix {
     }
     try readRecords(settings)
     try readWorkloads(settings)
-    warnings += try settings.finish(
+    try settings.finish(
       servers.isEmpty && records.source == .generated ? "for engines" : "together with the other settings")
     dropFloorIfUnsupported()
     warnAboutPartialEffects(of: settings)

@@ -11,23 +11,19 @@ final class Settings {
     let line: Int?
   }
 
-  /// Settings that cause a warning rather than an error when they have no effect, because release 0.2.0 ignored them.
-  private static let released: Set = [
-    "server", "flags", "options", "program", "reads", "under", "test", "seconds", "rates", "endpoint", "members",
-  ]
-
   /// What a setting needs in order to take effect.
   private static let requirements = [
     "limit": "the test range", "rates": "an open loop", "distribution": "tests other than multiget",
     "n": "generated or existing records, without 'data-file'",
     "shape key-size value-size": "generated records, without 'data-file' or 'existing'",
-    "data-file": "no 'existing'", "dir": "an engine, or a server that the benchmark starts", "cert key": "TLS",
+    "data-file": "no 'existing'", "dir flags": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
     "rtt leader": "members of needletail or etcd that the benchmark starts",
     "tls auth members replicas endpoint socket memory":
       "a server that the benchmark starts; a target has TLS with https://",
     "operations": "engines and a YCSB workload",
-    "reads": "needletail or etcd",
+    "reads": "needletail or etcd", "seconds": "servers", "program under": "a server that the benchmark starts",
+    "options": "no 'flags' or 'target'", "server": "no 'engine' or 'target'", "test": "no 'tests'",
   ]
 
   /// Names the mapping in errors, such as `a load`.
@@ -166,15 +162,14 @@ final class Settings {
     throw error(name, "has the invalid value '\(text)': expected \(expected)")
   }
 
-  /// Call after reading. Reports the settings that were never read. `context` is a phrase such as `for engines`.
-  func finish(_ context: String) throws -> [String] {
-    // Skip flags, because another configuration may use them. Calling `finish` on `flags` reports those that none used.
-    try entries.filter { !used.contains($0.name) && (flags == nil || $0.line != nil) }.map { entry in
-      let needs = Self.requirements.first { $0.key.split(separator: " ").contains(entry.name[...]) }
-      let reason = context + (needs.map { ": it needs \($0.value)" } ?? "")
-      guard Self.released.contains(entry.name) else { throw error(entry.name, "is not supported \(reason)") }
-      return "\(place(entry.name)) has no effect \(reason)"
+  /// Call after reading. Rejects a setting that was never read. `context` is a phrase such as `for engines`.
+  func finish(_ context: String) throws {
+    // Skip flags, because another configuration may use them. Calling `finish` on `flags` rejects those that none used.
+    guard let entry = entries.first(where: { !used.contains($0.name) && (flags == nil || $0.line != nil) }) else {
+      return
     }
+    let needs = Self.requirements.first { $0.key.split(separator: " ").contains(entry.name[...]) }
+    throw error(entry.name, "is not supported \(context)" + (needs.map { ": it needs \($0.value)" } ?? ""))
   }
 }
 

@@ -59,7 +59,6 @@ struct ServerCommand: ParsableCommand {
   @Option(help: "Number of repetitions.") var reps = 5
   @OptionGroup var flags: MatrixFlags
   @OptionGroup var options: RunOptions
-  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
 
   func validate() throws {
     guard reps >= 1 else { throw ValidationError("--reps must be at least 1") }

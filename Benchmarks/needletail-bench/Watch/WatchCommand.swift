@@ -27,7 +27,6 @@ struct WatchCommand: ParsableCommand {
   @Flag(help: "Do not pin the servers and the client to CPUs.") var noPin = false
   @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
     String?
-  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
   @Option(help: "Directory for the data. The default is $TMPDIR, or else /var/tmp.") var dir: String?
 

@@ -41,7 +41,6 @@ struct YCSBCommand: ParsableCommand {
   @Option(help: "Number of clients: threads for an engine, connections for a server.") var threads = 1
   @Flag(help: "Sync each write of an engine to disk.") var durable = false
   @Option(help: "Number of repetitions.") var reps = 5
-  @Flag(help: "Write JSON lines to standard output. This is the default.") var json = false
   @OptionGroup var flags: MatrixFlags
   @OptionGroup var options: RunOptions
 
