@@ -3,12 +3,11 @@
 import NeedletailBackend
 
 func nestedCalls(_ folder: String, _ checks: Checks) throws {
-  let path = folder + "/db"
-  let database = try Database.open(path)
+  let database = try Database.open(folder + "/db")
   defer { database.close() }
   try database.update(.published) { update in
     func refuses(_ what: String, _ body: () throws -> Void) {
-      checks.refuses("\(what) inside an update", body) { $0 as? DatabaseError == .inUse(path: path) }
+      checks.refuses("\(what) inside an update", body) { $0 as? DatabaseError == .insideUpdate }
     }
     refuses("an update") { try database.update(.published) { _ in } }
     try database.sync()
