@@ -70,7 +70,7 @@ def test_dupfixed_implies_dupsort(env):
     pytest.param(b"default", ["dupsort"], marks=pytest.mark.filterwarnings("ignore")),
 ])
 def test_unsuitable_flags_create_nothing(env, name, flags):
-    with pytest.raises(needletail.IncompatibleError):
+    with pytest.raises(needletail.IncompatibleError if name else ValueError):
         env.open_db(name, **dict.fromkeys(flags, True))
     assert env.dbs() == [b"named"]
 
