@@ -55,19 +55,15 @@ c_example() (
     [ "$(LD_LIBRARY_PATH=$lib ./program)" = "greeting: hello" ]
 )
 
-# Whether the name $1 is in one of the files that follow.
-has_name() { grep -qE -e "(^|[^a-z0-9_-])$1(\$|[^a-z0-9_-])" "${@:2}"; }
+# Whether the name $1 is in the file $2.
+has_name() { grep -qE -e "(^|[^a-z0-9_-])$1(\$|[^a-z0-9_-])" "$2"; }
 is_offered() { has_name "$@" || grep -qx -e "$1" "$deleted"; }
 
-# Looks for the flags on the page $1 in the output of the command that follows. The sed script $2 selects the text.
-check_flags() {
-  local flag flags
-  "${@:3}" >"$work/help" 2>&1
-  flags=$(sed -n "$2" "$old/docs/$1" | grep -oP '(?<![\w#-])--[a-z][a-z0-9-]*' | sort -u)
-  for flag in $flags; do check "$1: the flag $flag is gone" is_offered "$flag" "$work/help"; done
+# Prints the help of the commands in `needletail $1`.
+group_help() {
+  local name
+  for name in $("$bin/needletail" "$1" --help | awk '/^  needletail / { print $3 }'); do "$bin/needletail" "$1" "$name" --help; done
 }
-
-file_commands_help() { "$bin/needletail" db --help && "$bin/needletail" wal --help; }
 
 swift_page() (mkdir "$work/$1" && cd "$work/$1" && "$programs/$1")
 
@@ -77,11 +73,16 @@ for example in "$work"/python/example*.py; do check "python.md, ${example##*/}" 
 extract c docs/develop/c.md "$work/example%02d.c"
 check c.md c_example
 
-check_flags reference/server-flags.md 's/^- `\(--[a-z0-9-]*\)`.*/\1/p' "$bin/needletail" --help
-check_flags reference/db-commands.md p file_commands_help
-check_flags reference/needletailctl.md p "$bin/needletailctl" completion bash
-for page in measure/benchmarks.md reference/matrix.md; do
-  check_flags "$page" p "$bin/needletail-bench" --generate-completion-script bash
+"$bin/needletail" --help >"$work/help" 2>&1
+for flag in $(sed -n 's/^- `\(--[a-z0-9-]*\)`.*/\1/p' "$old/docs/reference/server-flags.md"); do
+  check "the flag $flag is gone" is_offered "$flag" "$work/help"
+done
+# The other pages name flags of several programs, and one example runs grep.
+{ group_help db; group_help wal; "$bin/needletailctl" completion bash; "$bin/needletail-bench" --generate-completion-script bash; } >>"$work/help"
+for page in reference/{db-commands,needletailctl,matrix}.md measure/benchmarks.md; do
+  for flag in $(grep -v 'grep --' "$old/docs/$page" | grep -oP '(?<![\w#-])--[a-z][a-z0-9-]*' | sort -u); do
+    check "the flag $flag of $page is gone" is_offered "$flag" "$work/help"
+  done
 done
 # A single server has only some of the metrics. MetricsTests compares the current page with the code.
 for metric in $(sed -n 's/^| `\([a-z0-9_]*\)` | .*/\1/p' "$old/docs/reference/metrics.md"); do
