@@ -4,6 +4,11 @@
 // reads would have cost without warming. That cost is the price, the wait for a page that is read on demand, for each page
 // that they have used. Warming proceeds only while the balance is positive. So it takes what it has saved and a fixed
 // share more, and the readers never fall far behind a program that does not warm. All readers of a file share the account.
+//
+// A fixed pace, one region for each few misses, is simpler but suits only one disk. On a model of a cloud disk, five to
+// seven misses worked, and did 1.0 to 1.1 times the gets of LMDB without read-ahead at the worst moment, against 1.45
+// with the account. With six and half the bandwidth, that fell to 0.6, against 1.1. With twice the bandwidth, the file
+// was not warm after twice its reading time.
 
 struct WarmingAccount {
   /// What one reader has done since its last report.

@@ -5,6 +5,9 @@
 //
 // A thread with a filter that was added later does without the calls. No child tests such a filter, because programs
 // that confine themselves often forbid new processes too.
+//
+// Doing without the calls under any filter would need no child, but every container has a filter. Without `cachestat`, a
+// server makes 0.86 write calls for each put instead of 0.015, and 7.9 instead of 2.0 for a lone put.
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
