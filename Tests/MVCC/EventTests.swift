@@ -13,6 +13,16 @@ import Testing
     WindowSpec(after: after, key: [0], end: [0], withPrevious: true)
   }
 
+  @Test(arguments: [9, 5_400]) func aReplicasWatchMayStartAtTheCompactedRevision(size: Int) throws {
+    let fixture = try Fixture()
+    for _ in 0..<3 { _ = try fixture.put([1], Bytes(repeating: 1, count: size)) }
+    let replica = try Store.open(fixture.database, identity: Fixture.identity, isReplica: true)
+    try fixture.database.write { $0.setWord(StoreWord.compactedRevision, 3) }
+    let view = fixture.reader.pin()
+    defer { fixture.reader.unpin() }
+    #expect(replica.oldestEvents(view) == 3)
+  }
+
   /// An event's previous key-value pair is the one before its revision, even if the revision changed the key earlier.
   @Test func aWatchEventsPrevKVIsFromBeforeTheTransactionEvenIfItChangedTheKeyTwice() throws {
     let fixture = try Fixture()

@@ -21,14 +21,16 @@ package struct EventWindow: Sendable {
 
 extension Store {
   /// The oldest revision at which a watch can start. That is the compacted one, unless it is the revision of a replica's
-  /// base copy, which has no events. A replica's rows are never links.
+  /// base copy, which has no events.
   package func oldestEvents(_ view: SnapshotView) -> UInt64 {
     let compacted = view.word(StoreWord.compactedRevision)
     guard isReplica, compacted > Store.firstRevision, !mutant(.baseCopyHasEvents) else { return compacted }
-    let row = try? LogKey(Revision(main: compacted, sub: 0)).withBytes { (name) throws(MVCCError) in
-      try view.tree(log).find(name)
+    // The name of a link only begins with its revision.
+    let hasRow = try? LogKey(Revision(main: compacted, sub: 0)).withBytes { (name) throws(MVCCError) in
+      var cursor = view.tree(log).cursor()
+      return (try? cursor.seek(name) && cursor.key.starts(with: name)) == true
     }
-    return row == nil ? compacted + 1 : compacted
+    return hasRow == true ? compacted : compacted + 1
   }
 
   /// Calls `body`, in order, with each change in (after, result] to a key that `wants` accepts. An event is valid
