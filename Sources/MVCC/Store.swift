@@ -87,7 +87,7 @@ package final class Store: Sendable {
   }
 
   /// Opens the store in `database`, or creates it with `identity`. Rejects a store of another identity or an unknown format.
-  /// An older format is raised, which changes only a word.
+  /// The first commit raises an older format.
   package static func open(
     _ database: Database, identity: StoreIdentity, responseLimit: Int = 1 << 30,
     inlineLimit: Int = .max,
@@ -116,7 +116,7 @@ extension Store {
   /// The trees of an existing, valid store. Opening it needs no write, which could fail on a full disk.
   private static func existing(_ database: Database, _ identity: StoreIdentity) -> Trees? {
     let words = database.durableWords
-    guard (try? StoreCheck(words: words).format) == .newest,
+    guard (try? StoreCheck(words: words)) != nil,
       words[StoreWord.clusterID] == identity.clusterID,
       words[StoreWord.memberID] == identity.memberID, let current = database.tree(named: "current"),
       let graveyard = database.tree(named: "graveyard"), let log = database.tree(named: "log"),
@@ -127,10 +127,8 @@ extension Store {
 
   private static func make(_ database: Database, _ identity: StoreIdentity) throws -> Trees {
     try database.write { batch in
-      let stored = batch.word(StoreWord.format)
-      let format = try StoreFormat(word: max(stored, StoreFormat.newest.rawValue))
-      batch.setWord(StoreWord.format, format.rawValue)
-      if stored == 0 {
+      if batch.word(StoreWord.format) == 0 {
+        batch.setWord(StoreWord.format, StoreFormat.newest.rawValue)
         batch.setWord(StoreWord.revision, Store.firstRevision)
         batch.setWord(StoreWord.clusterID, identity.clusterID)
         batch.setWord(StoreWord.memberID, identity.memberID)

@@ -52,7 +52,10 @@ import Testing
         // The state is that of the last checkpoint.
         try Store.open(database, identity: Fixture.identity).lowerFormat()
         try database.checkpoint()
+        let operations = disk.operations
         writer = StoreWriter(try Store.open(database, identity: Fixture.identity))
+        try database.checkpoint()
+        #expect(disk.operations == operations, "a start on a full disk must need no write")
       }
       try database.write { batch in
         try writer.begin(batch)

@@ -1,5 +1,5 @@
 // The formats of a store. A server writes only the newest. Format 1 remains that of snapshots, and of files until their
-// next start. Commands and hashes are the same in both.
+// next commit. Commands and hashes are the same in both.
 import NeedletailBackend
 
 /// The raw value is user word 6.

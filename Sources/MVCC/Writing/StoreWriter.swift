@@ -122,6 +122,8 @@ package final class StoreWriter {
 
   /// Stores the new revision and the applied index and term. Must be the last call for every batch.
   package func finish(_ batch: WriteBatch, appliedIndex: UInt64, appliedTerm: UInt64) {
+    // The batch may have links. Raising the format at the start instead would need a write, which a full disk can reject.
+    batch.setWord(StoreWord.format, StoreFormat.newest.rawValue)
     batch.setWord(StoreWord.revision, revision)
     batch.setWord(StoreWord.compactedRevision, compacted)
     batch.setWord(StoreWord.appliedIndex, mutant(.appliedIndexApartFromData) ? appliedIndex - 1 : appliedIndex)

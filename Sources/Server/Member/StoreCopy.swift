@@ -55,7 +55,8 @@ package struct StoreCopy {
       }
       try batch.spillIfNeeded()
     }
-    for i in 0..<StoreWord.count where i != StoreWord.memberID && i != StoreWord.format { batch.setWord(i, words[i]) }
+    for i in 0..<StoreWord.count where i != StoreWord.memberID { batch.setWord(i, words[i]) }
+    batch.setWord(StoreWord.format, StoreFormat.newest.rawValue)
     let theirs = try MemberTable(try batch.view(try batch.openTree(MemberTable.treeName)))
     var table = theirs
     table.diskID = diskID

@@ -1,4 +1,4 @@
-"""Every start raises a store to format 2. The previous release also writes format 1, and installs the same snapshots."""
+"""The first commit raises a store to format 2. The previous release also writes format 1, and installs the same snapshots."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-// What a start must know about the data directories of earlier releases. `Store.open` raises the store's format, and the
+// What a start must know about the data directories of earlier releases. The first commit raises the store's format, and the
 // readers of each file decode its older versions.
 import Glibc
 import NeedletailBackend
