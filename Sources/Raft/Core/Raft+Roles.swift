@@ -126,7 +126,7 @@ extension Raft {
 
   private mutating func abandonTransfer() {
     transferee = Node.none
-    guard isLeaseVoid, options.readMode == .leaseBased else { return }
+    guard isLeaseVoid, options.warnsOfVoidLease else { return }
     warn(
       "a leadership transfer has failed, so this leader has no read lease until the next election: run move-leader again"
     )

@@ -59,7 +59,7 @@ extension MemberCore {
     // falls behind.
     let isFromLeader = message.type == .append || message.type == .heartbeat || message.type == .snapshot
     if isFromLeader, !peers.canRespond(to: message.from, now_ns: now_ns) {
-      if node.standing.leader == message.from, options.readLeases == .none { node.forgetLeader() }
+      if node.standing.leader == message.from { node.forgetLeader() }
       return
     }
     switch message.type {
