@@ -31,8 +31,9 @@ struct Failure: Error {
     Forks.delay()
     defer { Forks.allow() }
     switch error {
-    case .io(_, ENOENT, _): self.init(NT_NOT_FOUND, error, ENOENT)
-    case .io(_, let code, _), .reservation(_, let code): self.init(NT_IO, error, code)
+    case .io(_, let code, _):
+      self.init([ENOENT: NT_NOT_FOUND, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY][code] ?? NT_IO, error, code)
+    case .reservation(_, let code): self.init(NT_IO, error, code)
     case .replaced, .overwritten: self.init(NT_REPLACED, error, ESTALE)
     case .openTimedOut: self.init(NT_BUSY, error, EAGAIN)
     case .sharingUnsupported: self.init(NT_IO, error, ENOTSUP)
