@@ -36,19 +36,24 @@ def endless(name: str) -> Iterable[bytes]:
 @contextmanager
 def started(bench: Bench, arguments: str, setup: str = "true") -> Iterator[subprocess.Popen[bytes]]:
     command = ["sh", "-c", f'{setup} && exec "$0" "$@"', str(bench.program), *shlex.split(bench.with_options(arguments))]
-    with subprocess.Popen(command, cwd=bench.directory, env=environment(), bufsize=0, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+    with subprocess.Popen(command, cwd=bench.directory, env=environment(), stdin=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         try:
             yield process
         finally:
             process.kill()
 
 
-def ulimit(bench: Bench, option: str, spare: int = 12 * MIB, arguments: str = ENGINE) -> str:
-    """A command that leaves `spare` bytes for records, besides the benchmark's reserve."""
+def ulimit(bench: Bench, option: str, spare: int = 40 * MIB, arguments: str = ENGINE) -> str:
+    """A command that leaves about `spare` bytes for records, besides the benchmark's reserve.
+
+    Dispatch starts more or fewer threads in each run, and each has a stack of 8 MiB. So a test must have the same
+    outcome with 24 MiB more or less.
+    """
     with started(bench, f"{arguments} --data-file -") as process:
         assert process.stdin
-        # This exceeds the pipe's buffer, so the benchmark is parsing when the write returns.
+        # This exceeds the pipe's buffer, so the benchmark is parsing when the flush returns.
         process.stdin.write(b" " * (MIB // 2))
+        process.stdin.flush()
         field = {"-d": "VmData", "-v": "VmSize"}[option]
         needed = spare + 1024 * int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0])
     return f"ulimit {option} {(needed + min(needed // 4, 64 * MIB)) // 1024}"
@@ -89,7 +94,7 @@ def test_limit_is_too_low_to_start(bench: Bench) -> None:
 
 
 def test_records_within_the_limit_are_measured(bench: Bench) -> None:
-    status, text = run(bench, f"{ENGINE} {save(bench, [2000] * 1000)}", ulimit(bench, "-d", 40 * MIB))
+    status, text = run(bench, f"{ENGINE} {save(bench, [2000] * 1000)}", ulimit(bench, "-d", 64 * MIB))
     assert status == 0, text
 
 
@@ -99,6 +104,7 @@ def test_array_is_rejected_at_its_first_byte(bench: Bench, start: bytes) -> None
         assert process.stdin and process.stderr
         # The pipe stays open.
         process.stdin.write(start)
+        process.stdin.flush()
         assert process.wait(120) == 1
         assert b"not an array: convert it" in process.stderr.read()
 
@@ -128,7 +134,7 @@ def test_measurement_exceeds_the_limit(bench: Bench, arguments: str, cause: str)
 @pytest.mark.parametrize("engine", ["hash", "rocksdb"])
 def test_copy_in_an_engine_exceeds_the_limit(bench: Bench, engine: str) -> None:
     arguments = f"engine --engines {engine} --tests get --reps 1"
-    outcome = run(bench, f"{arguments} {save(bench, [10_000] * 750)}", ulimit(bench, "-d", 16 * MIB, arguments))
+    outcome = run(bench, f"{arguments} {save(bench, [10_000] * 6000)}", ulimit(bench, "-d", 92 * MIB, arguments))
     assert_rejected(outcome, f"their copies in {engine}")
 
 
