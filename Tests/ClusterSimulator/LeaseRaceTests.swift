@@ -101,6 +101,23 @@ struct LeaseRaceTests {
     #expect(try response.get().withUnsafeBytes { try LeaseResponse($0).ttl } == 1)
   }
 
+  /// The partition spans the lease's deadline, and is too short for an election. A read lease would still confirm.
+  @Test(arguments: seeds(2)) func aLeaderRevokesNoLeaseUntilAQuorumHasConfirmedIt(seed: UInt64) throws {
+    let cluster = try SimulatedCluster.scripted(from: seed) {
+      $0.options.election_ms == 300 && $0.options.readLeases == .none
+    }
+    let leader = try cluster.elect()[0]
+    let process = try #require(leader.process)
+    try cluster.execute(.grant(lease: 1, ttl: 1), at: leader)
+    try cluster.advance(milliseconds: 950)
+    cluster.cutOff(leader)
+    let end_ns = cluster.now_ns + 200_000_000
+    try cluster.advance(until: { process.runner.core.leases.hasExpired || cluster.now_ns >= end_ns })
+    #expect(!process.runner.core.leases.hasExpired && process.node.standing.role == .leader)
+    cluster.network.heal()
+    try cluster.advance(until: { cluster.oracle.leaseCount == 0 })
+  }
+
   /// Raft accepts no proposal during a leadership transfer. This one times out, because its target is down.
   @Test(arguments: seeds(4)) func anExpiryThatRaftRejectsIsRepeatedLater(seed: UInt64) throws {
     let script = try Script(seed: seed, leases: 1...1)

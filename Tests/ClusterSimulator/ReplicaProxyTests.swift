@@ -170,6 +170,26 @@ private struct Follower {
     #expect(follower.replication.backlog.received == 12)
   }
 
+  /// The replica has revision 10. It must not wait for its watch, which reveals nothing until the upstream is written.
+  @Test(arguments: [9, 10] as [Int64]) func aRestoreIsDetectedByTheFirstProbeWithALowerRevision(revision: Int64) throws
+  {
+    var core = ReplicaCore(
+      ReplicaOptions(endpoints: ["a"]), clusterID: 7, ReplicaPosition(applied: 10, compacted: 0), RecentHistory(),
+      ReplicaRecord(), seed: 1, now_ns: 0)
+    func turn(_ events: [ReplicaEvent]) -> [ReplicaEffect] {
+      for event in events + [.flush] { core.step(event, now_ns: 0) }
+      core.checkInvariants()
+      return core.takeEffects()
+    }
+    let dialed = turn([]).compactMap { if case .connect(let id, _) = $0 { ReplicaEvent.connected(id) } else { nil } }
+    let calls = turn(dialed).compactMap { if case .send(let call, _, _) = $0 { call } else { nil } }
+    var response = RangeResponse()
+    (response.header.clusterID, response.header.revision) = (7, revision)
+    let effects = turn([.response(try #require(calls.first { $0.kind == .probe }), .success(response.encoded()))])
+    let saved = effects.compactMap { if case .save(let record) = $0 { record.restoredBelow } else { nil } }
+    #expect(saved == (revision < 10 ? [10] : []) && core.replication.needsCopy == (revision < 10))
+  }
+
   @Test func aRestoreIsDetectedAfterAGap() throws {
     var follower = try Follower()
     follower.deliver([11, 12, 30])
