@@ -24,6 +24,12 @@ def previous_server() -> Path:
     return program.absolute()
 
 
+def is_old(database: Path) -> bool:
+    """Whether the file has a version that this release converts."""
+    with database.open("rb") as file:
+        return int.from_bytes(file.read(12)[8:], "little") < 4
+
+
 def extract(archive: Path, name: str, target: Path) -> None:
     with tempfile.TemporaryDirectory(dir=target.parent) as folder:
         subprocess.run(["tar", "--zstd", "--no-same-owner", "-xf", archive, "-C", folder, name], check=True)

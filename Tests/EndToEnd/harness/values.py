@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from .native import DELETE_RANGE, HASH_KV, OK, PUT, RANGE, Client, fields, message, put_request, revision_of
 from .node import Node, run
+from .released import is_old, previous_server
 from .waiting import retrying
 
 # Only the previous release has this flag.
@@ -97,7 +98,8 @@ def history_hash(node: Node, at: int) -> int:
 
 def store_format(node: Node) -> int:
     """User word 6 of the last checkpoint. No start lowers it, so that is the higher one of the two meta pages."""
-    pages = run(node.program, "db", "dump-page", node.data, "0", "1")
+    program = previous_server() if is_old(node.data / "member/db") else node.program
+    pages = run(program, "db", "dump-page", node.data, "0", "1")
     words = re.findall(r"user words +(.*)", pages.stdout)
     assert words, pages.stderr
     return max(int(line.split()[6]) for line in words)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.node import run
+from harness.released import is_old, previous_server
 from harness.testbed import HOST, TIMEOUT, Node, Testbed, during, initial_cluster, leader_first, wait_for
 
 FORCE = "--force-new-cluster"
@@ -134,6 +135,32 @@ def read_from_snapshot(testbed: Testbed, file: Path, key: bytes) -> bytes | None
     value = node.read(key)
     node.kill()
     return value
+
+
+# Releases
+
+
+def roll_back(node: Node) -> Path:
+    """The steps of docs/upgrading.md for a stopped member. Returns the snapshot that its database has passed through."""
+    snapshot, restored = node.folder / f"{node.name}-rollback.snapshot", database(node).with_name("db.new")
+    for command in ([node.program, "db", "backup", node.data, snapshot, ALLOW_INCOMPLETE], [previous_server(), "db", "restore", snapshot, restored]):
+        done = run(*command)
+        assert done.returncode == 0, done.stderr
+    restored.replace(database(node))
+    return snapshot
+
+
+def restart_as(program: Path, node: Node, is_killed: bool = False) -> None:
+    """Upgrades the member, rolls it back, or only restarts it."""
+    if is_killed:
+        node.kill()
+    else:
+        assert node.stop() == 0
+    if program == previous_server() and not is_old(database(node)):
+        roll_back(node)
+    node.program = program
+    node.start()
+    node.read(b"any")
 
 
 # Lost files

@@ -15,12 +15,15 @@ from pathlib import Path
 
 import pytest
 from harness.native import Client
+from harness.released import is_old
 from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, during, leader_first, wait_for
 from harness.users import DENIED, NOBODY
 from harness.values import History, store_format
 from harness.waiting import retrying
 
-from .procedures import FORCE, add_voter, agreed_history, remove_database, start_slow_rescue, transfer_leadership, write_everywhere
+from .procedures import (
+    ALLOW_INCOMPLETE, FORCE, add_voter, agreed_history, back_up, database, remove_database, restart_as, start_slow_rescue,
+    transfer_leadership, write_everywhere)
 
 LARGE_REQUESTS = "--max-request-bytes=33554432"
 REMEDY = "upgrade it to the previous release first, or stop all members and upgrade them together"
@@ -67,16 +70,6 @@ def serve_under(leader: Node, nodes: list[Node], acknowledged: list[bytes], toke
     wait_for("more acknowledged writes", lambda: len(acknowledged) >= count + 20)
 
 
-def restart_as(program: Path, node: Node, is_killed: bool = False) -> None:
-    if is_killed:
-        node.kill()
-    else:
-        assert node.stop() == 0
-    node.program = program
-    node.start()
-    node.read(b"any")
-
-
 def assert_nothing_lost(nodes: list[Node], acknowledged: list[bytes], token: str = "") -> None:
     revision = nodes[0].write(b"end", token=token).body["header"]["revision"]
     hashes = set()
@@ -114,6 +107,7 @@ def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path, 
             restart_as(testbed.program, node)
         serve_under(third, nodes, acknowledged)
 
+        assert not [node for node in nodes if is_old(database(node))]
         before = history.extend(first).check(*nodes)
         assert_nothing_lost(nodes, list(acknowledged))
 
@@ -132,7 +126,8 @@ def test_rolling_upgrade_and_rollback(testbed: Testbed, previous_release: Path, 
             restart_as(previous_release, node)
         serve_under(joiner, nodes, acknowledged)
 
-    assert [store_format(node) for node in (first, second, joiner)] == [2] * 3
+    assert all(is_old(database(node)) for node in nodes)
+    assert not [node for node in (first, second, joiner) if "the database is unusable" in node.log()]
     history.extend(second).check(*nodes)
     assert_nothing_lost(nodes, acknowledged)
 
@@ -303,12 +298,15 @@ def test_rescue_from_old_peer(testbed: Testbed, previous_release: Path, has_run:
 
 
 def test_rollback_during_rescue(testbed: Testbed, previous_release: Path) -> None:
-    """The old release resumes the rescue, and does not serve the placeholder as an empty store."""
+    """The placeholder cannot be backed up, so the operator removes it. The old release then begins the rescue again."""
     _, damaged, _ = nodes = testbed.bootstrap(3)
     write_everywhere(nodes, b"before", b"before")
     start_slow_rescue(testbed, damaged)
     assert damaged.stop() == 0
     testbed.heal()
+    done, _ = back_up(testbed, damaged, flags=[ALLOW_INCOMPLETE])
+    assert done.returncode == 1 and "holds no data" in done.stderr
+    database(damaged).unlink()
     damaged.program = previous_release
     damaged.start()
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from harness.testbed import Node, Testbed, leader_first, wait_for
 
-from .procedures import add_learner, transfer_leadership
+from .procedures import add_learner, restart_as, transfer_leadership
 
 HELD = "needletail_read_lease_held"
 
@@ -57,10 +57,7 @@ def test_no_read_is_stale_during_upgrade_and_rollback(testbed: Testbed, previous
         for program in (testbed.program, previous_release):
             for number, node in enumerate(nodes):
                 # A killed member leaves its promise in the term file.
-                node.kill()
-                node.program = program
-                node.start()
-                node.read(b"any")
+                restart_as(program, node, is_killed=True)
                 # The releases lead in turn.
                 transfer_leadership(nodes[0 if number % 2 == 0 else -1], nodes)
                 wait_until_all_read(nodes, outcomes)

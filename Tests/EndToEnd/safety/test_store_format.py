@@ -11,7 +11,7 @@ from harness.testbed import Node, Testbed, wait_for
 from harness.values import (
     END, FORMAT_1, START, History, bytes_in_use, call, digest, restart, snapshot_format, store_format, stored_digest)
 
-from .procedures import assert_exits_with, ctl, database, disconnect, remove_database, save_snapshot, transfer_leadership
+from .procedures import assert_exits_with, ctl, disconnect, remove_database, roll_back, save_snapshot, transfer_leadership
 
 stopped_or_killed = pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
 
@@ -117,6 +117,7 @@ def test_upgrade_can_be_rolled_back(server: Node, previous_release: Path, is_kil
         assert store_format(server) == 2
     before = history.extend(server).check(server)
     end(server, is_killed)
+    roll_back(server)
     assert history.check(server.start(program=str(previous_release))) == before
     history.extend(server).check(server)
 
@@ -161,13 +162,7 @@ def test_downgrade(testbed: Testbed, previous_release: Path, members: int, is_ki
     restart(node)
     before = history.extend(node).check(*nodes)
     end(node, is_killed)
-
-    backup, converted = testbed.folder / "backup", testbed.folder / "converted"
-    for arguments in (("backup", database(node), backup, *(["--allow-incomplete"] if is_killed else [])), ("restore", backup, converted)):
-        done = run(testbed.program, "db", *arguments)
-        assert done.returncode == 0, done.stderr
-    assert snapshot_format(backup.read_bytes()) == 1
-    converted.replace(database(node))
+    assert snapshot_format(roll_back(node).read_bytes()) == 1
 
     node.start(program=str(previous_release))
     assert history.check(*nodes) == before
@@ -178,8 +173,9 @@ def test_downgrade(testbed: Testbed, previous_release: Path, members: int, is_ki
     assert store_format(node) == 1
 
 
-def test_previous_release_opens_a_restore(testbed: Testbed, server: Node, previous_release: Path) -> None:
-    history, old = History().extend(server.start().ready()), testbed.node(previous_release)
+def test_restore_can_be_rolled_back(testbed: Testbed, server: Node, previous_release: Path) -> None:
+    history, old = History().extend(server.start().ready()), testbed.node()
     flags = [f"--{name}={old.settings[name]}" for name in ("name", "data-dir", "initial-advertise-peer-urls")]
     ctl(testbed, "snapshot", "restore", save_snapshot(testbed, server), "--bump-revision=0", *flags)
-    history.check(server, old.start())
+    roll_back(old)
+    history.check(server, old.start(program=str(previous_release)))

@@ -7,7 +7,7 @@ import pytest
 from harness.node import run
 from harness.testbed import Node, Testbed, copy_directory
 
-from .procedures import ctl, save_snapshot, wipe
+from .procedures import ctl, roll_back, save_snapshot, wipe
 
 OF_ANOTHER = "belongs to the data directory"
 
@@ -90,6 +90,7 @@ def test_wal_without_a_record_adopts_the_first_directory(testbed: Testbed, serve
 
 
 def test_previous_release_accepts_the_record(server: Node, wal: Path, previous_release: Path) -> None:
+    roll_back(server)
     assert server.start(program=str(previous_release)).read(b"key") == b"1"
 
 
