@@ -6,7 +6,4 @@ extension Database {
 
   /// The longest key that this file's pages store in full.
   package var pageKeyLength: Int { geometry.keyMax }
-
-  /// Whether release 0.1.0 could read the file.
-  package var hasFirstFormat: Bool { (readers.follower?.version ?? withWriter { $0.version }) == FormatVersion.first }
 }

@@ -111,9 +111,7 @@ public final class Database: @unchecked Sendable {
     space = opened.free
     writer = Writer(
       newest: first, published: PublishedPages(opened.free), snapshots: snapshots, names: names,
-      version: opened.meta.version,
-      checkpoints: CheckpointState(opened.meta, slot: opened.slot),
-      sharedFormat: SharedFormat(opened, isShared: mode.isShared))
+      checkpoints: CheckpointState(opened.meta, slot: opened.slot))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self

@@ -71,7 +71,6 @@ enum Mutant: String, CaseIterable, Sendable {
   case guessedEndOfLeafTrusted
   case fingersOutliveSnapshots
   case readsVouchForEntries
-  case oldFormatLeft
   case labelsMoveFirstToLast
   case cursorIgnoresEdits
   case sharesAnyCheckpoint
@@ -105,7 +104,6 @@ enum Mutant: String, CaseIterable, Sendable {
   case newestSnapshotRevealed
   case publishedOvertakesDurable
   case closeNotMarked
-  case unsharedFormatProvesClose
   case olderMarkTrusted
   case markKeptAfterExit
   case grownFileNotCovered

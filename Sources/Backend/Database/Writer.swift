@@ -22,13 +22,11 @@ extension Database {
     var epochs = PinnedEpochs()
     /// What that call found in each slot of the reader table, in the writer's own pins and in shared memory.
     var readerPins: [UInt64] = []
-    var ownPins = InlineArray<5, UInt64>(repeating: ReaderTable.idle)
+    var ownPins = InlineArray<4, UInt64>(repeating: ReaderTable.idle)
     var sharedPins: [SlotPin] = []
     /// Whether a snapshot has been published since that call.
     var needsBarrier = true
     var names: TreeNames
-    /// The format version that the published state needs.
-    var version: UInt32
     var checkpoints: CheckpointState
     /// The checkpoint that was found on opening, until `settle` has made it safe to write.
     var unsettled: Meta?
@@ -38,7 +36,6 @@ extension Database {
     /// The last transaction whose snapshot refers to a previous mapping of the file.
     var lastWithOldMapping: UInt64 = 0
     var statistics = DatabaseStatistics()
-    var sharedFormat: SharedFormat
     /// Set when the writer of a shared database has completed `settle`.
     var exporter: Exporter?
     var turn = TurnState()

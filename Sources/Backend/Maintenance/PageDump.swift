@@ -230,7 +230,6 @@ package enum MetaDump {
     }
     var text = "meta page \(slot)\n  checkpoint   \(meta.checkpoint)\n  transaction  \(meta.transaction)\n"
     text += "  pages        \(meta.pages)\n  store id     \(String(meta.storeID, radix: 16))\n"
-    if meta.isShared { text += "  format       3 (shared), contents of version \(meta.version)\n" }
     text += "  user words   \(meta.words.map { "\($0)" }.joined(separator: " "))\n"
     for (i, tree) in meta.trees.enumerated() {
       let name = Array(tree.name.utf8).withUnsafeBytes { PageDump.quoted($0) }

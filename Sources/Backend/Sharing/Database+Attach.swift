@@ -70,13 +70,7 @@ extension Database {
     _ store: any PageStore, path: String, as participant: Participant, follows: Bool
   ) throws(DatabaseError) -> Recovered {
     let memory = participant.memory
-    if participant.isFirst {
-      let opened = try recover(store, path: path)
-      // If a first writer lacks the exclusive `flock`, a read-only open that does not participate holds it. Reject the
-      // writer then, unless the file already has the shared format.
-      guard follows || participant.isExclusive || opened.sharedSlots == [true, true] else { throw .inUse(path: path) }
-      return opened
-    }
+    if participant.isFirst { return try recover(store, path: path) }
     guard follows else { return try recover(store, path: path, beside: memory) }
     let exported = memory.exported
     let geometry = try PageGeometry(pageSize: Int(truncatingIfNeeded: memory[.pageSize].relaxed))
@@ -102,10 +96,8 @@ extension Database {
   /// Completes the blank shared memory of the first participant.
   func exportCheckpoint(to participant: Participant) {
     participant.memory[.pageSize].relaxed = UInt64(geometry.pageSize)
-    // Count every page as used, because nothing records which pages a reader of an earlier release needs.
-    if writer.sharedFormat.heldForEarlierReleases != nil { space.raiseUsedEnd(to: space.pages) }
     let exporter = Exporter(participant)
-    exporter.export(Export(readers.current, version: writer.version, &space))
+    exporter.export(Export(readers.current, &space))
     exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)
     // Store the ID last, because a nonzero ID shows that the shared memory is complete.
     participant.memory[.storeID].pointee.store(storeID, ordering: .releasing)

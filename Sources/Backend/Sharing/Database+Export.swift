@@ -4,18 +4,17 @@
 import Synchronization
 
 extension Database {
-  /// Ends `settle`: the new range of transactions and the shared format are durable, and no page has been allocated.
+  /// Ends `settle`: the new range of transactions is durable, and no page has been allocated.
   func beginExporting(_ participant: Participant, _ writer: inout Writer) {
     let memory = participant.memory
     // Adopt the earlier writer's `usedEnd` before the first export, because this writer may be killed right after it.
     space.raiseUsedEnd(to: memory.exported.usedEnd)
     let exporter = Exporter(participant, follower: readers.follower)
     memory.writerProcess.recordThisProcess()
-    memory[.releasesFlock].relaxed = writer.sharedFormat.heldForEarlierReleases == nil ? 0 : 1
     if !options.keepsSharedStatus || memory.exported.transaction != writer.checkpoints.recovered {
       SharedStatus(memory: memory).clear()
     }
-    exporter.export(Export(readers.current, version: writer.version, &space))
+    exporter.export(Export(readers.current, &space))
     participant.isExporting.store(true, ordering: .releasing)
     exporter.sweep()
     writer.exporter = exporter
@@ -51,12 +50,9 @@ extension Database {
     if exporter.isSweepDue() { _ = reclaimFromDeadReaders(&writer) }
   }
 
-  /// Frees the pages pinned by dead readers, and those held for readers of releases 0.1.0 and 0.2.0 once these have
-  /// exited. False if no pin has ended.
+  /// Frees the pages pinned by dead readers. False if no pin has ended.
   func reclaimFromDeadReaders(_ writer: inout Writer) -> Bool {
-    guard let exporter = writer.exporter, !writer.isClosed else { return false }
-    let hadPin = exporter.sweep()
-    guard endHoldForEarlierReleases(exporter.participant, &writer) || hadPin else { return false }
+    guard let exporter = writer.exporter, !writer.isClosed, exporter.sweep() else { return false }
     reclaim(&writer)
     return true
   }

@@ -133,7 +133,6 @@ extension Database {
       turns.lock.noteBegun(synced: writer.checkpoints.durable)
     } catch {
       writer.unsettled = nil
-      participant.admitOthers()
       unlockTurn(turns)
       throw error
     }
@@ -148,12 +147,12 @@ extension Database {
     let opened = try Self.recover(store, path: path, beside: memory)
     let exporter = writer.exporter.take() ?? Exporter(participant, follower: readers.follower)
     load(opened)
-    let kept = opened.sharedSlots == [true, true] ? Handover(participant).keptPages(at: opened.meta) : nil
+    // An invalid meta page may have been newer than the checkpoint of the handover.
+    let kept = opened.isOtherMetaInvalid ? nil : Handover(participant).keptPages(at: opened.meta)
     writer.turn.isListed = kept != nil
-    guard let kept else { return try restart(from: opened, participant) }
+    guard let kept else { return try restart(from: opened) }
     // Make the size durable if an earlier writer has grown the file since the checkpoint.
     if store.size > opened.meta.pages << geometry.shift { try store.restateSize() }
-    if memory[.releasesFlock].relaxed == 0 { writer.sharedFormat.endHold() }
     space.raiseUsedEnd(to: memory.exported.usedEnd)
     memory.writerProcess.recordThisProcess()
     writer.exporter = exporter
@@ -165,9 +164,8 @@ extension Database {
     let meta = opened.meta
     writer.names.update(meta.trees.map(\.name))
     (space, writer.published) = (opened.free, PublishedPages(opened.free))
-    (writer.reclaimer, writer.version) = (Reclaimer(), meta.version)
+    writer.reclaimer = Reclaimer()
     writer.checkpoints.reload(meta, slot: opened.slot)
-    writer.sharedFormat = SharedFormat(opened, isShared: true)
     let snapshot = writer.snapshots.take()
     Snapshot.fill(snapshot, from: meta, limit: PageID(opened.free.pages), names: writer.names)
     show(snapshot, &writer)
@@ -178,14 +176,12 @@ extension Database {
     growth.reset()
   }
 
-  private func restart(from opened: Recovered, _ participant: Participant) throws(DatabaseError) {
+  private func restart(from opened: Recovered) throws(DatabaseError) {
     if opened.isOtherMetaInvalid { try verifyFallbackCheckpoint() }
-    if opened.sharedSlots != [true, true] { _ = participant.excludeOthers(ifAlone: false) }
     writer.unsettled = opened.meta
-    let isMarked = mutant(.unsharedFormatProvesClose) ? !opened.meta.isShared : opened.meta.isClosedCleanly
     // An invalid meta page may have been newer than the marked one.
-    try settleLocked(continuesRange: isMarked && (!opened.isOtherMetaInvalid || mutant(.olderMarkTrusted)))
-    participant.admitOthers()
+    let isNewest = !opened.isOtherMetaInvalid || mutant(.olderMarkTrusted)
+    try settleLocked(continuesRange: opened.meta.isClosedCleanly && isNewest)
   }
 
   /// Takes the listed pages that a reader still pins out of the free space.
@@ -211,7 +207,8 @@ extension Database {
       turns.lock.noteSyncFailed()
     }
     guard writer.turn.reservations == 0, writer.batchPhase == .closed || mutant(.turnEndsUnderOpenBatch) else { return }
-    if writer.latch == nil, writer.sharedFormat.isShared {
+    // A writer that adopted a marked checkpoint would write without clearing the mark. Without a handover it restarts.
+    if writer.latch == nil, !writer.checkpoints.hasMarkedClose {
       reclaim(&writer)
       publishStatistics(&writer)
       writer.turn.isListed = Handover(turns.participant).write(
@@ -223,8 +220,6 @@ extension Database {
   }
 
   private func unlockTurn(_ turns: WriterTurns) {
-    // Release the `flock` that the check for programs of earlier releases has taken again. See `Database+Format`.
-    if turns.participant.memory[.releasesFlock].relaxed != 0 { turns.participant.databaseLock.releaseFlock() }
     turns.participant.databaseLock.unlock(byte: 0)
     turns.lock.release()
   }
@@ -254,9 +249,23 @@ extension Database {
 
   // MARK: Closing
 
-  /// Takes the turn at close, because restoring the unshared format needs it. Returns whether this process has the
-  /// turn. A process that has only read does not take it, and so leaves the file unchanged. Under all locks.
-  func takeLastTurn(_ turns: WriterTurns) -> Bool {
+  /// Marks the file as closed cleanly, if this writer takes turns and is the last participant. Under all locks, after
+  /// the updates have been saved.
+  ///
+  /// Others stay excluded until `admitOthers`, because at process exit other threads may still write. After a failure
+  /// the file has all its data, as after a crash.
+  func markClose(_ turns: WriterTurns) {
+    // At process exit, a thread that has already reserved the turn would write without clearing the mark.
+    guard takeLastTurn(turns), writer.latch == nil, writer.turn.reservations == 0, !writer.checkpoints.hasMarkedClose,
+      !mutant(.closeNotMarked), turns.participant.excludeOthers(), var work = try? begin(force: true)
+    else { return }
+    work.meta.isClosedCleanly = true
+    try? finish(work)
+  }
+
+  /// Returns whether this process has the turn. A process that has only read does not take it, and so leaves the file
+  /// unchanged.
+  private func takeLastTurn(_ turns: WriterTurns) -> Bool {
     guard !writer.turn.isHeld else { return true }
     guard writer.turn.count > 0, writer.turn.reservations == 0, writer.latch == nil, turns.participant.isAlone else {
       return false

@@ -7,7 +7,7 @@ import Synchronization
 
 struct Descriptor {
   private enum Field: Int {
-    case limit, treeCount, version, firstWide, usedEnd
+    case limit, treeCount, firstWide, usedEnd
     /// The transaction that first exported the labels. Labels rarely change, and are copied only then.
     case naming
     case userWords = 8
@@ -24,14 +24,10 @@ struct Descriptor {
     @inline(__always) nonmutating set { (words + field.rawValue + index).relaxed = newValue }
   }
 
-  /// The format version that the contents need.
-  var version: UInt32 { UInt32(truncatingIfNeeded: self[.version]) }
-
-  func fill(from snapshot: SnapshotPointer, naming: UInt64, version: UInt32, firstWide: Int?, usedEnd: Int) {
+  func fill(from snapshot: SnapshotPointer, naming: UInt64, firstWide: Int?, usedEnd: Int) {
     let count = snapshot.pointee.treeCount
     self[.limit] = UInt64(snapshot.pointee.limit)
     self[.treeCount] = UInt64(count)
-    self[.version] = UInt64(version)
     self[.firstWide] = UInt64(firstWide ?? 0)
     self[.usedEnd] = UInt64(usedEnd)
     for i in 0..<wordsMax { self[.userWords, i] = snapshot.pointee.words[i] }

@@ -7,14 +7,13 @@ import Synchronization
 struct Export {
   let snapshot: SnapshotPointer
   let transaction: UInt64
-  let version: UInt32
   let firstWide: Int?
   let usedEnd: Int
 
   /// `space` is `inout` only because borrowing it from `Database` would copy it.
-  init(_ snapshot: SnapshotPointer, version: UInt32, _ space: inout FreeSpace) {
+  init(_ snapshot: SnapshotPointer, _ space: inout FreeSpace) {
     (self.snapshot, transaction) = (snapshot, snapshot.pointee.transaction.load(ordering: .relaxed))
-    (self.version, firstWide, usedEnd) = (version, space.layout.firstWide, space.usedEnd)
+    (firstWide, usedEnd) = (space.layout.firstWide, space.usedEnd)
   }
 }
 
@@ -46,8 +45,7 @@ final class Exporter {
     if naming.local != snapshot.pointee.naming { naming = (snapshot.pointee.naming, transaction) }
     let next = transaction << 1 | ~memory[.current].relaxed & 1
     memory.descriptor(of: next).fill(
-      from: snapshot, naming: naming.exported, version: export.version, firstWide: export.firstWide,
-      usedEnd: export.usedEnd)
+      from: snapshot, naming: naming.exported, firstWide: export.firstWide, usedEnd: export.usedEnd)
     memory[.current].pointee.store(next, ordering: .releasing)
     // Orders the store before every later scan, and before the next filling of the other descriptor.
     atomicMemoryFence(ordering: .sequentiallyConsistent)

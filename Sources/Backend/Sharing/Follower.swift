@@ -20,8 +20,6 @@ final class Follower: @unchecked Sendable {
   /// On overlayfs, the only transaction that the mapping is known to show; otherwise 0. Any other transaction proves
   /// that a writer has copied the file up, which happens once.
   private let mappedTransaction = Atomic<UInt64>(0)
-  private let holdsFlock = Atomic(true)
-  private let newestVersion = Atomic(FormatVersion.first)
 
   /// The most pages that this process can follow. The writer may grow the file beyond this process's reservation, so
   /// only the address space limits them.
@@ -39,14 +37,11 @@ final class Follower: @unchecked Sendable {
     if store.mayBeCopiedUp { mappedTransaction.store(participant.memory[.current].relaxed >> 1, ordering: .relaxed) }
   }
 
-  /// The highest format version that a snapshot of this process has needed.
-  var version: UInt32 { newestVersion.load(ordering: .relaxed) }
-
   var corruption: DatabaseError { .noValidMeta(path: path, detail: "the -shm file is corrupt; close all its users") }
 
   /// Prepares this process for a pinned snapshot, and sets its base. Takes a lock or makes a system call only after the
   /// file has grown or has been copied up.
-  func adopt(_ snapshot: SnapshotPointer, version: UInt32) -> DatabaseError? {
+  func adopt(_ snapshot: SnapshotPointer) -> DatabaseError? {
     let mapped = mappedTransaction.load(ordering: .acquiring)
     if _slowPath(mapped != 0), mapped != snapshot.pointee.transaction.load(ordering: .relaxed),
       let error = followGrowth(afterCopyUp: true)
@@ -58,10 +53,6 @@ final class Follower: @unchecked Sendable {
     snapshot.pointee.limit = min(snapshot.pointee.limit, pages.load(ordering: .acquiring))
     snapshot.pointee.base = UnsafeRawPointer(bitPattern: base.load(ordering: .relaxed))
     tables.verified?.raiseNewest(to: snapshot.pointee.transaction.load(ordering: .relaxed))
-    if version > self.version { newestVersion.max(version, ordering: .relaxed) }
-    if _slowPath(participant.memory[.releasesFlock].relaxed != 0), holdsFlock.exchange(false, ordering: .relaxed) {
-      participant.databaseLock.releaseFlock()
-    }
     return nil
   }
 

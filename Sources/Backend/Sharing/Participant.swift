@@ -3,10 +3,10 @@
 // All locks but the `flock` are open file description locks. The kernel releases them when their process dies, and they
 // do not depend on PIDs.
 //
-//   database, flock, shared       every participant: excludes writers that know nothing of sharing
+//   database, flock, shared       every participant: excludes writers that do not share the file
 //   database, byte 0, exclusive   the writer; read-only opens that do not participate hold it shared
 //   database, byte 1 + nonce      every participant, shared: shows that PATH-shm is in use, and which one
-//   PATH-shm, byte 0              the attach lock: a process that joins, or that needs the `flock` exclusively
+//   PATH-shm, byte 0              the attach lock: a process that joins, or that marks a clean close
 //   PATH-shm, two bytes at 2^20   the turn of writers that take turns, and its gate (`TurnLock`)
 //   PATH-shm, byte 1 + block      the reader process that owns the block, or the writer while it clears the block
 //   PATH-shm, byte 2^19, shared   the writer, which owns no block: shows that the file is mapped
@@ -15,8 +15,7 @@ import CNeedletail
 import Glibc
 import Synchronization
 
-/// Unchecked Sendable: `isExclusive` changes only while the database opens, or under its writer lock.
-final class Participant: @unchecked Sendable {
+final class Participant: Sendable {
   static var noncesEnd: UInt64 { 1 << 62 }
   /// The bytes of all possible nonces.
   static var bytes: Range<UInt64> { 1..<1 + noncesEnd }
@@ -35,8 +34,6 @@ final class Participant: @unchecked Sendable {
   let isExtended = Atomic(false)
   /// Whether this is a writer that has made its first export.
   let isExporting = Atomic(false)
-  /// Whether this holds the `flock` exclusively, which proves that no program of an earlier release has the file open.
-  private(set) var isExclusive: Bool
 
   /// Joins the participants of the file that `lock` has open, and returns with the attach lock held. Nil if the caller
   /// should open the file again.
@@ -79,12 +76,9 @@ final class Participant: @unchecked Sendable {
     _ path: String, _ status: stat, _ lock: FileLock, _ file: inout SharedFile, isWriter: Bool,
     validate: () throws(DatabaseError) -> Void
   ) throws(DatabaseError) {
-    // Other participants hold the `flock`, so waiting for it is useless then.
-    let patience_ms = lock.hasParticipants ? 0 : Self.flockPatience_ms
     do throws(FileLock.Failure) {
       if isWriter { try lock.lock(byte: 0, .exclusive) }
-      isExclusive = isWriter && (try? lock.takeFlock(.exclusive, patience_ms: patience_ms)) != nil
-      if !isExclusive { try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms) }
+      try lock.takeFlock(.shared, patience_ms: Self.flockPatience_ms)
     } catch {
       throw DatabaseError(error, path: path)
     }
@@ -118,28 +112,19 @@ final class Participant: @unchecked Sendable {
 
   var isAlone: Bool { !databaseLock.hasParticipants }
 
-  /// Takes the attach lock and the exclusive `flock`, until `admitOthers`. With `ifAlone`, it requires that there is no
-  /// other participant, and waits for the locks.
-  func excludeOthers(ifAlone: Bool) -> Bool {
-    guard !ifAlone || isAlone,
-      (try? file.lock.lock(byte: 0, .exclusive, patience_ms: ifAlone ? SharedFile.patience_ms : 0)) != nil
-    else { return false }
-    if !ifAlone || isAlone {
-      isExclusive = (try? databaseLock.takeFlock(.exclusive, patience_ms: ifAlone ? Self.flockPatience_ms : 0)) != nil
-      if isExclusive { return true }
-      // Take the shared `flock` again, because the failed conversion has released it.
-      try? databaseLock.takeFlock(.shared)
+  /// Takes the attach lock until `admitOthers`, so that no process can join. False if another participant exists.
+  func excludeOthers() -> Bool {
+    guard isAlone, (try? file.lock.lock(byte: 0, .exclusive, patience_ms: SharedFile.patience_ms)) != nil else {
+      return false
     }
+    // A process may have joined during the wait.
+    if isAlone { return true }
     admitOthers()
     return false
   }
 
   /// Ends `attach` or `excludeOthers`. Idempotent.
-  func admitOthers() {
-    if isExclusive { try? databaseLock.takeFlock(.shared) }
-    isExclusive = false
-    file.lock.unlock(byte: 0)
-  }
+  func admitOthers() { file.lock.unlock(byte: 0) }
 
   /// False if another process holds the block. A lock that this participant holds is no obstacle.
   func lock(block: Int) -> Bool { (try? file.lock.lock(byte: 1 + UInt64(block), .exclusive)) != nil }

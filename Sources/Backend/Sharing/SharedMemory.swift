@@ -41,8 +41,6 @@ struct SharedMemory: @unchecked Sendable {
     case current = 16
     /// Nonzero after another file has taken the database's path.
     case replaced
-    /// Nonzero while the writer needs the readers to release their `flock` (`Database+Format`).
-    case releasesFlock
     /// The status of a read replica (`SharedStatus`). Both are 0 for any other writer.
     case available, confirmedAt
     /// The writer's `HugePages.Setting`.

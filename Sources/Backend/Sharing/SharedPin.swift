@@ -53,8 +53,7 @@ struct SharedPin: ~Copyable {
   /// False if the writer has exported again meanwhile.
   @inline(never) private mutating func refresh(_ current: UInt64) -> Bool {
     cached = 0
-    let descriptor = memory.descriptor(of: current)
-    let (isValid, version) = (descriptor.copy(to: snapshot), descriptor.version)
+    let isValid = memory.descriptor(of: current).copy(to: snapshot)
     atomicMemoryFence(ordering: .acquiring)
     guard isStill(current) else {
       // The labels may be torn.
@@ -63,8 +62,7 @@ struct SharedPin: ~Copyable {
     }
     snapshot.pointee.transaction.store(current >> 1, ordering: .relaxed)
     let snapshot = snapshot
-    if let error = follower._withUnsafeGuaranteedRef({ isValid ? $0.adopt(snapshot, version: version) : $0.corruption })
-    {
+    if let error = follower._withUnsafeGuaranteedRef({ isValid ? $0.adopt(snapshot) : $0.corruption }) {
       fail(error)
     } else {
       cached = current

@@ -25,10 +25,6 @@ package struct SharingReport {
   package let writer: Process?
   /// The newest exported transaction.
   package let transaction: UInt64
-  /// Whether the writer still pins a checkpoint for readers of earlier releases. The pin lasts at least until every
-  /// reader that opened the file before the writer has begun a transaction and released its `flock`
-  /// (`Database+Format`).
-  package let awaitsEarlyReaders: Bool
   package private(set) var readers: [Reader] = []
 
   /// Nil if no process shares the file.
@@ -53,7 +49,6 @@ package struct SharingReport {
     guard database.isLocked(nonceByte..<nonceByte + 1) else { throw .inUse(path: path) }
     writer = database.hasSharedWriter ? Process(memory.writerProcess) : nil
     transaction = memory[.current].relaxed >> 1
-    awaitsEarlyReaders = memory[.releasesFlock].relaxed != 0
     let isExtended = bytes.count == SharedMemory.extendedByteCount
     readers = Self.readers(memory, file, blocks: isExtended ? SharedMemory.blocks : SharedMemory.baseBlocks)
   }

@@ -25,10 +25,8 @@ extension FileLock {
   /// Whether processes share the database now.
   package static func isShared(_ path: String) -> Bool { probe(path) { $0.hasParticipants } }
 
-  /// Whether a read-only open should participate: the file is shared now, or has kept the shared format.
-  static func requiresSharing(_ path: String) -> Bool {
-    probe(path) { Meta.isShared(start: $0.read(count: 16)) || $0.hasParticipants }
-  }
+  /// Whether a read-only open should participate: the file is shared now, or a writer has begun to share it.
+  static func requiresSharing(_ path: String) -> Bool { probe(path) { $0.hasParticipants || $0.hasSharedWriter } }
 
   /// Runs `test` on a temporary descriptor. False if the file cannot be opened.
   private static func probe(_ path: String, _ test: (FileLock) -> Bool) -> Bool {

@@ -60,8 +60,6 @@ package final class FileLock: @unchecked Sendable {
     }
   }
 
-  func releaseFlock() { _ = withDescriptor { flock($0, LOCK_UN) } }
-
   func lock(byte: UInt64, _ mode: Mode, patience_ms: Int = 0) throws(Failure) {
     try attempt("lock", patience_ms) { -nt_lock_bytes($0, mode == .shared ? F_RDLCK : F_WRLCK, Int64(byte), 1) }
   }

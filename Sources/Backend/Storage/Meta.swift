@@ -6,8 +6,7 @@
 //     64  8 × u64  user words
 //    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 live entries · 16 reserved }
 //   3264  u32  first wide group, 0: none
-//   3268  u32  format 3 only: the version of the contents, 1 or 2
-//   3272  u64  format 3 only: a transaction that readers of earlier releases may be using, 0: none
+//   3268  12 reserved
 //   3280  u32  1: the last writer took turns and has closed the file
 //   4092  u32  crc32c of bytes 0..<4092
 
@@ -15,34 +14,18 @@ import CNeedletail
 import Glibc
 
 let metaSize = 4096
-/// A file keeps the first version until it needs a later feature, so that earlier releases can open it.
-enum FormatVersion {
-  static let first: UInt32 = 1
-  /// Keys that are too long for a page.
-  static let longKeys: UInt32 = 2
-  /// Values that are too long for a group of pages: see `FileLayout`.
-  static let wideGroups: UInt32 = 2
-  /// The slot of a dropped tree, or packed trees.
-  static let freeNames: UInt32 = 2
-  /// Only while processes share the file: see `Database+Format`.
-  static let shared: UInt32 = 3
-  static let newest: UInt32 = 3
-}
+/// The only version of the file that the engine reads and writes.
+let formatVersion: UInt32 = 4
 private let magic: UInt64 = 0x4C54_454C_4445_454E  // "NEEDLETL", read as a little-endian integer
 private let treesOffset = 128
 private let treeSize = 64
 let nameMax = 31
 private let wideOffset = treesOffset + treeSize * treesMax
-private let sharedOffset = wideOffset + 4
-private let closedOffset = sharedOffset + 12
+private let closedOffset = wideOffset + 16
 
 /// The contents of a meta page. The page with the higher checkpoint number is current. Transaction numbers would tie
 /// when a checkpoint is repeated after a crash.
 struct Meta: Equatable {
-  /// The format version of the contents. If `isShared`, the page's version field holds `FormatVersion.shared` instead.
-  var version = FormatVersion.first
-  var isShared = false
-  var heldForEarlierReleases: UInt64?
   /// No transaction after this one has written a page or been visible, so the next numbers are unused.
   var isClosedCleanly = false
   var checkpoint: UInt64
@@ -57,8 +40,7 @@ struct Meta: Equatable {
   var trees: [(name: String, root: TreeRoot)] = []
 
   static func == (a: Meta, b: Meta) -> Bool {
-    a.version == b.version && a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages
-      && a.storeID == b.storeID && a.isShared == b.isShared && a.heldForEarlierReleases == b.heldForEarlierReleases
+    a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages && a.storeID == b.storeID
       && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words
       && a.isClosedCleanly == b.isClosedCleanly
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
@@ -80,7 +62,7 @@ struct Meta: Equatable {
   func encode(into page: UnsafeMutableRawPointer, pageSize: Int) {
     memset(page, 0, metaSize)
     page.setU64(0, magic)
-    page.setU32(8, isShared ? FormatVersion.shared : version)
+    page.setU32(8, formatVersion)
     page.setU32(12, UInt32(pageSize))
     page.setU64(16, checkpoint)
     page.setU64(24, transaction)
@@ -101,10 +83,6 @@ struct Meta: Equatable {
       at.setU64(40, tree.root.live)
     }
     page.setU32(wideOffset, UInt32(firstWide ?? 0))
-    if isShared {
-      page.setU32(sharedOffset, version)
-      page.setU64(sharedOffset + 4, heldForEarlierReleases ?? 0)
-    }
     page.setU32(closedOffset, isClosedCleanly ? 1 : 0)
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
   }
@@ -128,7 +106,7 @@ struct Meta: Equatable {
   static func statedPageSize(_ page: UnsafeRawPointer) throws(Problem) -> Int {
     guard page.u64(0) == magic else { throw .noMagic }
     guard page.u32(metaSize - 4) == nt_crc32c(0, page, metaSize - 4) else { throw .damaged("checksum") }
-    guard FormatVersion.first...FormatVersion.newest ~= page.u32(8) else { throw .version(page.u32(8)) }
+    guard page.u32(8) == formatVersion else { throw .version(page.u32(8)) }
     return Int(page.u32(12))
   }
 
@@ -144,14 +122,6 @@ struct Meta: Equatable {
 
   /// False for a file that is neither a database nor an unfinished one.
   static func mayBeDatabase(start: [UInt8]) -> Bool { hasMagic(start: start) || start.prefix(8).allSatisfy { $0 == 0 } }
-
-  /// Whether a file that begins with these bytes has the shared format. This reads only the magic number and the
-  /// version. They are the same in every checkpoint of a shared file, so a concurrent write cannot tear them.
-  static func isShared(start: [UInt8]) -> Bool {
-    start.withUnsafeBytes {
-      $0.count >= 12 && $0.baseAddress.map { ($0.u64(0), $0.u32(8)) == (magic, FormatVersion.shared) } == true
-    }
-  }
 
   /// Whether a torn write of the first meta page can have left this: it is invalid, and begins with zeros or the magic
   /// number.
@@ -181,22 +151,17 @@ struct Meta: Equatable {
     let firstPage = UInt64(FileLayout.metaPages(pageSize: pageSize) + 2)
     guard pages >= firstPage else { throw .damaged("page count \(pages) is below the minimum") }
     guard 1..<Self.countersEnd ~= checkpoint, 1..<Self.countersEnd ~= transaction else { throw .damaged("counters") }
-    isShared = page.u32(8) == FormatVersion.shared
-    version = page.u32(isShared ? sharedOffset : 8)
-    guard FormatVersion.first..<FormatVersion.shared ~= version else { throw .damaged("version of the contents") }
-    heldForEarlierReleases = isShared && page.u64(sharedOffset + 4) != 0 ? page.u64(sharedOffset + 4) : nil
     isClosedCleanly = page.u32(closedOffset) == 1
     bitmap = page.u32(52)
     firstWide = page.u32(wideOffset) == 0 ? nil : Int(page.u32(wideOffset))
     let count = Int(page.u32(48))
-    let countMax = version < FormatVersion.freeNames ? namedTreesMax : treesMax
-    guard count <= countMax else { throw .damaged("\(count) trees") }
+    guard count <= treesMax else { throw .damaged("\(count) trees") }
     for i in 0..<wordsMax { words[i] = page.u64(64 + 8 * i) }
     for i in 0..<count {
       let at = page + treesOffset + treeSize * i
       let length = Int(at.byte(0))
       // The slot of a dropped tree has an empty name.
-      guard length >= 1 || version >= FormatVersion.freeNames, length <= nameMax,
+      guard length <= nameMax,
         let name = String(validating: UnsafeRawBufferPointer(start: at + 1, count: length), as: UTF8.self),
         length == 0 || i == namedTreesMax || !trees.contains(where: { $0.name == name })
       else { throw .damaged("tree name") }

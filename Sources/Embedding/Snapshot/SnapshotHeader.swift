@@ -52,8 +52,8 @@ public struct SnapshotHeader: Sendable, Equatable {
   public var words = [UInt64](repeating: 0, count: wordCount)
   /// The server's metadata.
   public var store = StoreInformation()
-  /// The format version. It is 2 if the source database has a later format than the first.
-  var format = Self.firstFormat
+  /// The format version. Only a header that was read from a file can have an older one.
+  var format = Self.newestFormat
   /// The trees, indexed by the tree numbers in the records. An empty name marks a dropped tree.
   public var trees: [Tree] = []
 

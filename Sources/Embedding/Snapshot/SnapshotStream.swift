@@ -135,7 +135,6 @@ package final class SnapshotStream {
     header.transaction = view.transaction
     header.takenAt_s = UInt64(max(0, time(nil)))
     header.pageSize = database.pageSize
-    if !database.hasFirstFormat { header.format = SnapshotHeader.newestFormat }
     header.words = view.words
     header.trees = view.treeNames.enumerated().map { i, name in
       SnapshotHeader.Tree(name: name, entries: view.tree(TreeID(UInt8(i))).count)

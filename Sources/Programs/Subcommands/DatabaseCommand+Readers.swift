@@ -30,9 +30,6 @@ extension DatabaseCommand {
     print("writer       " + (report.writer.map { "PID \($0.pid), \($0.command)\(note($0))" } ?? "none"))
     print("transaction  \(report.transaction)")
     print("readers      \(report.readers.count(where: \.isAlive))")
-    if report.awaitsEarlyReaders {
-      print("note         the writer keeps an old snapshot until the readers that came before it begin a transaction")
-    }
     guard !report.readers.isEmpty else { return }
     let readers = report.readers.sorted { $0.transactions.min() ?? .max < $1.transactions.min() ?? .max }
     print("")

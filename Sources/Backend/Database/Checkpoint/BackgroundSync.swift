@@ -78,7 +78,7 @@ final class BackgroundSync: @unchecked Sendable {
 extension Database {
   /// Whether a checkpoint has anything to save. A latched writer can save nothing more.
   func needsSync(_ writer: inout Writer) -> Bool {
-    writer.latch == nil && (writer.newestTransaction != writer.checkpoints.durable || writer.checkpoints.hasOldFormat)
+    writer.latch == nil && writer.newestTransaction != writer.checkpoints.durable
   }
 
   /// Starts the background thread if it has work. Returns false if it has work and cannot be started. The next update

@@ -73,22 +73,12 @@ extension Database {
   /// Under the checkpoint lock.
   func checkpointLocked(force: Bool = false) throws(DatabaseError) {
     if let work = try begin(force: force) { try finish(work) }
-    try replaceOldFormat()
   }
 
   private func finishCheckpoint(_ writer: inout Writer) {
     endTurnIfIdle(&writer)
     // Schedule a retry if a full disk may have failed the checkpoint. The end of a turn and hidden commits wait for it.
     if store.rejectsOverwrites, mode == .turnWriter || writer.hidden != nil { scheduleSync(&writer) }
-  }
-
-  /// An earlier release opens the newest checkpoint whose format it knows. After a format upgrade, the older meta page
-  /// is therefore overwritten too.
-  private func replaceOldFormat() throws(DatabaseError) {
-    guard withWriter({ $0.checkpoints.hasOldFormat }), !mutant(.oldFormatLeft), let work = try begin(force: true) else {
-      return
-    }
-    try finish(work)
   }
 
   /// The part of a checkpoint that blocks writers. The caller holds the checkpoint lock, here and in `finish`.
@@ -112,9 +102,6 @@ extension Database {
       checkpoint: writer.checkpoints.number + 1, transaction: transaction, pages: UInt64(writer.published.pages),
       storeID: storeID)
     meta.firstWide = (mutant(.layoutOfOpenBatch) ? space.layout : writer.published.layout).firstWide
-    if meta.firstWide != nil { writer.version = max(writer.version, FormatVersion.wideGroups) }
-    (meta.version, meta.isShared) = (writer.version, writer.sharedFormat.isShared)
-    meta.heldForEarlierReleases = writer.sharedFormat.heldForEarlierReleases
     for i in 0..<wordsMax { meta.words[i] = snapshot.pointee.words[i] }
     meta.trees = (0..<snapshot.pointee.treeCount).map {
       (name: writer.names.list[$0], root: snapshot.pointee.roots[$0])
@@ -148,7 +135,6 @@ extension Database {
     }
     withWriter { writer in
       writer.checkpoints.complete(work)
-      writer.sharedFormat.noteCheckpoint(slot: work.slot, isShared: work.meta.isShared)
       // Record this checkpoint, so that a retry of a failed `settle` continues from it.
       if writer.unsettled != nil { writer.unsettled = written }
       reveal(after: work, &writer)

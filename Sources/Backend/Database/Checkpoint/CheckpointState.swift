@@ -14,14 +14,11 @@ struct PendingCheckpoint {
 
 /// Under the writer lock.
 struct CheckpointState {
-  /// The durable checkpoint's transaction, meta slot, number, user words and format version.
+  /// The durable checkpoint's transaction, meta slot, number and user words.
   private(set) var durable: UInt64
   private(set) var slot: Int
   private(set) var number: UInt64
   private(set) var words: [UInt64]
-  private var version: UInt32
-  /// Whether the other slot has an older format version.
-  private(set) var hasOldFormat = false
   /// Whether this writer has marked the durable checkpoint (`Meta.isClosedCleanly`).
   private(set) var hasMarkedClose = false
   /// The transaction of the checkpoint that is being written.
@@ -33,7 +30,7 @@ struct CheckpointState {
 
   init(_ meta: Meta, slot: Int) {
     (durable, recovered) = (meta.transaction, meta.transaction)
-    (self.slot, number, words, version) = (slot, meta.checkpoint, meta.words, meta.version)
+    (self.slot, number, words) = (slot, meta.checkpoint, meta.words)
   }
 
   /// Adopts the checkpoint of another writer.
@@ -55,9 +52,8 @@ struct CheckpointState {
 
   mutating func complete(_ work: PendingCheckpoint) {
     hasMarkedClose = work.meta.isClosedCleanly
-    hasOldFormat = version < work.meta.version
     (durable, slot, number) = (work.meta.transaction, work.slot, work.meta.checkpoint)
-    (words, version, inFlight) = (work.meta.words, work.meta.version, nil)
+    (words, inFlight) = (work.meta.words, nil)
   }
 
   /// Unpins a failed checkpoint. Its bytes count as unsaved again, because the next checkpoint must save them.

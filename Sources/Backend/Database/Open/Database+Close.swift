@@ -55,11 +55,11 @@ extension Database {
     return failure
   }
 
-  /// Runs a final checkpoint, and ends sharing if no other participant remains. Under all locks, so that nothing is
-  /// published meanwhile. An error means that the last updates are lost.
+  /// Runs a final checkpoint, and marks a clean close. Under all locks, so that nothing is published meanwhile. An
+  /// error means that the last updates are lost.
   func save() -> DatabaseError? {
     if let error = savePublished() { return error }
-    if writer.unsettled == nil, turns.map(takeLastTurn) != false { endSharing() }
+    if writer.unsettled == nil, let turns { markClose(turns) }
     return nil
   }
 

@@ -49,7 +49,7 @@ extension Database {
   /// are bounded, because other threads keep running and may be waiting for the exiting thread.
   func saveAtExit() -> DatabaseError? {
     guard home.isHere else { return nil }
-    // An update that stays open does not prevent the checkpoint. The file then only keeps its shared format.
+    // An update that stays open does not prevent the checkpoint. The file then only lacks the mark of a clean close.
     let hasRole = !role.isMine && role.lock(within_s: 1)
     defer { if hasRole { role.unlock() } }
     guard !writerLock.isMine else { return .insideUpdate }

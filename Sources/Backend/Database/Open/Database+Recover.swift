@@ -14,8 +14,6 @@ extension Database {
     /// Whether the other meta page is invalid. That page may have described a newer checkpoint, in which case the pages
     /// of `meta` may have been reused.
     var isOtherMetaInvalid = false
-    /// Whether each meta page is valid and has the shared format.
-    var sharedSlots = [false, false]
   }
 
   static func createOrRecover(
@@ -49,10 +47,11 @@ extension Database {
     let found = try withWriter { (writer) throws(DatabaseError) -> (meta: Meta, slot: Int)? in
       guard let meta = writer.unsettled else { return nil }
       try writer.checkWritable()
-      if let participant = readers.participant { holdForEarlierReleases(participant, &writer) }
       return (meta, writer.checkpoints.slot)
     }
     guard let found else { return }
+    // Readers that want to join need not wait for the syncs that follow.
+    readers.participant?.admitOthers()
     do throws(DatabaseError) { try confirm(found.meta, slot: found.slot) } catch {
       if case .noSpace = error { throw error }
       withWriter { $0.fail(error) }
@@ -62,7 +61,6 @@ extension Database {
     let last = max(found.meta.transaction, exported)
     let nextRange = (last / Self.transactionsPerOpen + 1) * Self.transactionsPerOpen
     if !mutant(.transactionsUsedAgain) { try beginTransactions(at: continuesRange ? last + 1 : nextRange) }
-    try convertFormat()
     withWriter { writer in
       if let participant = readers.participant { beginExporting(participant, &writer) }
       writer.unsettled = nil
@@ -135,12 +133,7 @@ extension Database {
     try loadBitmap(&free, meta, area: slot, store: store)
     let isOtherMetaInvalid = try isOtherMetaInvalid(meta, slot: slot, store: store, free: free, path: path)
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
-    let sharedSlots = [0, FileLayout.metaStride(pageSize: pageSize)].map {
-      (try? Meta(decoding: store.base + $0, fileSize: store.size))?.isShared == true
-    }
-    return Recovered(
-      meta: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid,
-      sharedSlots: sharedSlots)
+    return Recovered(meta: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid)
   }
 
   /// Whether the other meta page is invalid, as a torn write could leave it. Throws if it has a correct checksum and
@@ -161,7 +154,7 @@ extension Database {
       switch error {
       case .noMagic, .damaged("checksum"): break
       case .damaged(let what): throw .noValidMeta(path: path, detail: "meta page \(1 - slot): \(what)")
-      case .version(let found): throw .unsupportedVersion(found: found, supported: FormatVersion.newest)
+      case .version(let found): throw .unsupportedVersion(found: found, supported: formatVersion)
       }
     }
     guard isZero(UnsafeRawBufferPointer(start: page, count: metaSize)[...]) else { return true }
@@ -218,7 +211,7 @@ extension Database {
     for offset in FileLayout.metaOffsets { look(at: offset, slot: offset == 0 ? 0 : 1) }
     if let best = candidates.max(by: { $0.meta.checkpoint < $1.meta.checkpoint }) { return best }
     for case .version(let found) in problems {
-      throw .unsupportedVersion(found: found, supported: FormatVersion.newest)
+      throw .unsupportedVersion(found: found, supported: formatVersion)
     }
     if problems.allSatisfy({ $0 == .noMagic }) { throw .notADatabase(path: path) }
     throw .noValidMeta(path: path, detail: problems.map { "\($0)" }.joined(separator: "; "))

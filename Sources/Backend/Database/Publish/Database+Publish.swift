@@ -98,7 +98,6 @@ extension Database {
     let new = writer.snapshots.take()
     batch.catalog.numberRoots(batch.scratch)
     if batch.catalog.hasNewNames { writer.names.update(batch.catalog.names) }
-    writer.version = max(writer.version, batch.version)
     Snapshot.fill(
       new, transaction: batch.transaction, limit: PageID(space.pages), roots: batch.catalog.roots,
       words: batch.words, names: writer.names)

@@ -35,7 +35,7 @@ extension Database {
     snapshot.pointee.base = store.base
     writer.published.follow(pages: space.pages, layout: space.layout)
     writer.snapshots.retire(old)
-    let export = Export(snapshot, version: writer.version, &space)
+    let export = Export(snapshot, &space)
     let earlier = writer.isClosed || mutant(.publishedOvertakesDurable) ? nil : writer.hidden?.awaited
     guard let awaited = afterSync && !mutant(.visibleBeforeSync) ? export.transaction : earlier else {
       return reveal(export, &writer)

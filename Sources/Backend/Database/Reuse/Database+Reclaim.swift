@@ -62,12 +62,11 @@ extension Database {
 
   /// The pins of checkpoints, and of the snapshots that readers can begin on.
   private func findOwnPins(_ writer: inout Writer) {
-    var pins = InlineArray<5, UInt64?>(repeating: nil)
+    var pins = InlineArray<4, UInt64?>(repeating: nil)
     pins[0] = mutant(.durableNotPinned) ? nil : writer.checkpoints.durable
     pins[1] = mutant(.checkpointInFlightNotPinned) ? nil : writer.checkpoints.inFlight
     pins[2] = writer.newestTransaction
     pins[3] = writer.hidden == nil || mutant(.visibleNotPinned) ? nil : visibleTransaction
-    if writer.exporter != nil { pins[4] = writer.sharedFormat.heldForEarlierReleases }
     for i in pins.indices {
       let new = pins[i] ?? ReaderTable.idle
       if writer.ownPins[i] != new { writer.epochs.move(from: exchange(&writer.ownPins[i], with: new), to: new) }

@@ -31,7 +31,6 @@ extension WriteBatch {
 
   func setName(_ name: String, _ slot: Int) {
     catalog.setName(name, slot)
-    if name.isEmpty || slot == namedTreesMax { needs(version: FormatVersion.freeNames) }
     changed()
   }
 

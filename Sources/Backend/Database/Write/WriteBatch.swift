@@ -21,8 +21,6 @@ package final class WriteBatch {
   @exclusivity(unchecked) private(set) var transaction: UInt64 = 0
   @exclusivity(unchecked) private(set) var limit: PageID = 0
   @exclusivity(unchecked) private(set) var words = UserWords(repeating: 0)
-  /// The format version that the edits need.
-  @exclusivity(unchecked) private(set) var version = FormatVersion.first
   /// An error that left an edit incomplete. The batch must then not be published.
   @exclusivity(unchecked) private(set) var failure: DatabaseError?
   /// Cheaper to test than `failure`.
@@ -81,7 +79,6 @@ package final class WriteBatch {
     words = snapshot.pointee.words
     isOpen = true
     isChanged = false
-    version = FormatVersion.first
     if hasFailed { (failure, hasFailed) = (nil, false) }
     descent.forgetInsert()
     descent.forgetPositions()
@@ -279,7 +276,6 @@ package final class WriteBatch {
   }
 
   func changed() { isChanged = true }
-  func needs(version: UInt32) { self.version = max(self.version, version) }
   func fail(_ error: DatabaseError) { (failure, hasFailed) = (failure ?? error, true) }
 
   /// Counts an edit, so that open `UpdateCursor`s seek again, and returns the batch.

@@ -34,7 +34,6 @@ extension WriteBatch {
         try putStored(tree, name, UnsafeRawBufferPointer(stored))
       }
     }
-    needs(version: FormatVersion.longKeys)
   }
 
   @inline(never) func deleteLong(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> Bool {
