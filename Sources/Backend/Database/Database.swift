@@ -37,6 +37,8 @@ public final class Database: @unchecked Sendable {
   package let home = HomeProcess.mark()
   /// Set when opening is done.
   private(set) var savesAtClose = false
+  /// Set while opening, if this open has replaced a file of an older version.
+  package internal(set) var conversion: ConversionReport?
   package let options: DatabaseOptions
   /// Unchecked, because the exclusivity check would run several times for each page.
   @exclusivity(unchecked) var writer: Writer

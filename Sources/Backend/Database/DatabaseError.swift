@@ -39,6 +39,14 @@
   case notADatabase(path: String)
   /// A newer release wrote the file.
   case unsupportedVersion(found: UInt32, supported: UInt32)
+  /// The file has the format of an earlier release, and this call does not convert it.
+  case oldFormat(path: String, version: UInt32)
+  /// The file has the format of an earlier release, and another process has it open. Releases cannot share such a file.
+  case oldFileInUse(path: String)
+  /// A writer cannot replace a file of an earlier release with a converted one. The file is unchanged.
+  case cannotConvert(path: String, step: String, errno: Int32)
+  /// A read-only open cannot make its temporary copy of a file of an earlier release.
+  case cannotCopy(path: String, directory: String, errno: Int32)
   /// `DatabaseOptions.pageSize` is not a power of two from 512 to 65,536.
   case pageSizeInvalid(Int)
   /// `DatabaseOptions.syncInterval` is not positive.
@@ -108,6 +116,17 @@ extension DatabaseError: CustomStringConvertible {
     case .notADatabase(let path): "\(path) is not a Needletail database"
     case .unsupportedVersion(let found, let supported):
       "the file has format version \(found); this release supports up to version \(supported): upgrade Needletail"
+    case .oldFormat(let path, let version):
+      "\(path) has the old format version \(version): to convert it, open it once for writing, or run "
+        + "needletail db compact OLD NEW"
+    case .oldFileInUse(let path):
+      "\(path) has an old format, and is in use by another process, probably of an earlier release: stop that process"
+    case .cannotConvert(let path, let step, let errno):
+      "\(path) has an old format, and its conversion cannot \(step): \(systemMessage(errno)). The file is unchanged. "
+        + "Convert it to another path with needletail db compact OLD NEW"
+    case .cannotCopy(let path, let directory, let errno):
+      "\(path) has an old format, and cannot be copied to \(directory) for reading: \(systemMessage(errno)). Set TMPDIR "
+        + "to another directory, or convert the file with needletail db compact OLD NEW"
     case .pageSizeInvalid(let size): "page size \(size) is not a power of two from 512 to 65536"
     case .invalidSyncInterval(let interval):
       "invalid `syncInterval` of \(interval): expected a positive duration, or nil. To sync every update, pass `.durable` "

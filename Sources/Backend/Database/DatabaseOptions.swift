@@ -78,8 +78,18 @@ public struct DatabaseOptions: Sendable {
     printWarning("\(what): \(error)")
   }
   /// Called if a shared read-only open cannot use the `-shm` file, and so excludes writers. Also called, once, if the path
-  /// comes to name a file that does not open. The default prints to standard error.
+  /// comes to name a file that does not open, or if a read-only open has to copy a file of an earlier release. The
+  /// default prints to standard error.
   public var warn: @Sendable (String) -> Void = { printWarning($0) }
+  /// Whether a file of an older version is converted, or copied for a reader. If false, opening it throws `oldFormat`.
+  package var converts = true
+  /// Called on the opening thread while an old file is converted or copied: first with 0, then after about each MiB, and
+  /// last with `total`. The new file is synced after that.
+  package var conversionProgress: (@Sendable (_ entries: UInt64, _ total: UInt64) -> Void)?
+  var conversionSystem = ConversionSystem()
+  /// For a conversion's new file, which nobody else sees until the conversion has synced it. So its writer syncs nothing,
+  /// and begins no new range of transactions.
+  var isCopy = false
   /// Replaces `updateMemory` with a fixed limit on the bytes of dirty pages.
   package var batchBytes: Int?
   /// The size of a step of a paced checkpoint. The kernel writes back whole folios, so only tests use a smaller one.

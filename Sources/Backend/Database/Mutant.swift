@@ -109,6 +109,10 @@ enum Mutant: String, CaseIterable, Sendable {
   case grownFileNotCovered
   case lackOfPagesIgnored
   case syncThreadEndsEarly
+  case copyNotSynced
+  case renameNotSynced
+  case freshCopyTrusted
+  case copyKeepsEmptySlot
 }
 
 #if Mutants

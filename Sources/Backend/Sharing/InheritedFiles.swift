@@ -31,6 +31,14 @@ struct InheritedFiles {
     return (descriptor, lock)
   }
 
+  /// Nil unless the parent reads a temporary copy of an old file.
+  func openCopy(path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore? {
+    guard let original = store.original else { return nil }
+    let lock: FileLock
+    do { lock = try store.lock.openSpare() } catch { throw DatabaseError(error, path: path) }
+    return try original.open(lock, path: path, options)
+  }
+
   /// Attaches to the parent's -shm file. Nil if the one at `path` serves this process, as it serves any new participant.
   func attachShared(path: String, lock: FileLock, database: stat) throws(DatabaseError) -> SharedFile? {
     let isAtPath = lock.covers(path: path)

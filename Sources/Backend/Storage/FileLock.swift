@@ -21,11 +21,12 @@ package final class FileLock: @unchecked Sendable {
     case busy
     case system(operation: String, errno: Int32)
 
+    var code: Int32 { if case .system(_, let code) = self { code } else { EAGAIN } }
+
     /// Whether the file system has no such locks.
     var isUnsupported: Bool {
-      guard case .system(_, let code) = self else { return false }
       // 524 is the kernel's own ENOTSUPP, which some file systems let escape.
-      return [ENOSYS, ENOLCK, ENOTSUP, EINVAL, 524].contains(code)
+      [ENOSYS, ENOLCK, ENOTSUP, EINVAL, 524].contains(code)
     }
   }
 
@@ -206,6 +207,19 @@ package final class FileLock: @unchecked Sendable {
       current = lock.next
     }
     mutex.unlock()
+  }
+}
+
+extension FileLock {
+  /// The locks of an open that does not participate: a writer excludes all others, and a reader all writers.
+  func lockUnshared(path: String, as mode: AccessMode, patience_ms: Int = 0) throws(DatabaseError) {
+    do { try takeFlock(mode.isReadOnly ? .shared : .exclusive, patience_ms: patience_ms) } catch {
+      // An immutable open proceeds on a file system without locks, because no writer can open the file there.
+      guard mode == .immutable, error.isUnsupported else { throw DatabaseError(error, path: path) }
+    }
+    guard mode.isReadOnly else { return }
+    // Excludes a shared writer. A file system without such locks has none.
+    do { try lock(byte: 0, .shared) } catch { if case .busy = error { throw .inUse(path: path) } }
   }
 }
 

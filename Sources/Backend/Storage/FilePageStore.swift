@@ -24,6 +24,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let descriptor: Int32
   let mode: AccessMode
   let lock: FileLock
+  /// Set while a reader opens, if this is its temporary copy of an old file.
+  var original: CopiedFile?
+  /// See `DatabaseOptions.isCopy`.
+  private let skipsSyncs: Bool
   @exclusivity(unchecked) private var mapping: FileMapping
   /// The writable mapping, or nil if all writes use system calls.
   @exclusivity(unchecked) private var stores: FileMapping?
@@ -47,7 +51,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   let fileSystem: FileSystem
   let hugePages: HugePages
   private static let smallFolio: UInt64 = 64 << 10
-  /// Nil on tmpfs, which has no disk.
+  /// Nil on tmpfs, which has no disk, and while a copy is loaded.
   let cache: PageCache?
   /// `filled`: the file up to this offset has been written in large folios, or existed when it was opened.
   private struct Extent {
@@ -56,7 +60,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }
   private let extent: Guarded<Extent>
   private var isClosed = false
-  /// False for a second mapping of another store's file, and after `closeDescriptors`.
+  /// False for a second mapping of another store's file, while a copy is loaded, and after `closeDescriptors`.
   private var ownsFile: Bool
   /// Whether the file's holes are yet to be allocated. A writer that takes turns postpones that until its first turn.
   private var mayHaveHoles: Bool
@@ -85,9 +89,10 @@ final class FilePageStore: PageStore, @unchecked Sendable {
       var lock = spare?.1
       do throws(DatabaseError) {
         if lock == nil { lock = try openLock(path, readOnly: readOnly) }
+        if let lock, inherited == nil { try Conversion.admit(lock, path: path, as: mode, options) }
         // If the file was replaced after `descriptor` was opened, the lock would protect another file.
         if let lock, lock.covers(descriptor), try locking?(descriptor, lock) != false {
-          if locking == nil { try lockUnshared(lock, path: path, mode: mode) }
+          if locking == nil { try lock.lockUnshared(path: path, as: mode) }
           let fileSystem = FileSystem(of: descriptor)
           // Reopen on overlayfs, because a writer may have copied the file up before the locks were taken.
           if readOnly, fileSystem == .overlay { try Overlay.reopen(descriptor, path: path, lock: lock) }
@@ -135,18 +140,14 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     }
   }
 
-  private static func lockUnshared(_ lock: FileLock, path: String, mode: AccessMode) throws(DatabaseError) {
-    do { try lock.takeFlock(mode.isReadOnly ? .shared : .exclusive) } catch {
-      // An immutable open proceeds on a file system without locks, because no writer can open the file there.
-      guard mode == .immutable, error.isUnsupported else { throw DatabaseError(error, path: path) }
-    }
-    if mode.isReadOnly {
-      // Excludes a shared writer. A file system without such locks has none.
-      do { try lock.lock(byte: 0, .shared) } catch { if case .busy = error { throw .inUse(path: path) } }
-    } else if lock.hasParticipants {
-      // Participants may have released their `flock`.
-      throw .inUse(path: path)
-    }
+  /// For the copy of an old file, which is already open. With `options.isCopy`, the caller keeps both descriptors.
+  convenience init(
+    _ descriptor: Int32, lock: FileLock, path: String, as mode: AccessMode, _ options: DatabaseOptions
+  ) throws(DatabaseError) {
+    let fileSystem = FileSystem(of: descriptor)
+    try self.init(
+      descriptor: descriptor, lock: lock, path: path, mode: mode, options: options, fileSystem: fileSystem,
+      hugePages: HugePages(options.hugePages ? HugePages.processSetting : .never, on: fileSystem))
   }
 
   private init(
@@ -166,7 +167,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     size = UInt64(status.st_size)
     self.descriptor = mode == .immutable ? lock.borrowedDescriptor : descriptor
     initialSize = reservesAhead ? UInt64(FileMapping.alignment) : 64 << 10
-    (self.lock, self.mode, ownsFile, mayHaveHoles) = (lock, mode, owner == nil, mode == .turnWriter)
+    (self.lock, self.mode, mayHaveHoles) = (lock, mode, mode == .turnWriter)
+    (ownsFile, skipsSyncs) = (owner == nil && !options.isCopy, options.isCopy)
     (self.fileSystem, self.hugePages) = (fileSystem, hugePages)
     // Stores are cheaper than calls on a kernel without large folios too.
     let stores =
@@ -191,7 +193,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
     if let owner {
       cache = owner.cache
     } else {
-      cache = fileSystem == .tmpfs ? nil : PageCache(warmer, mapping, size: size, options)
+      cache = fileSystem == .tmpfs || options.isCopy ? nil : PageCache(warmer, mapping, size: size, options)
     }
     extent = Guarded(Extent(filled: size, size: size))
     adviseNewMapping()
@@ -409,6 +411,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   }()
 
   func sync() throws(DatabaseError) {
+    guard !skipsSyncs else { return }
     guard fdatasync(descriptor) == 0 else { throw .io(operation: "fdatasync", errno: errno, offset: 0) }
     syncs.wrappingAdd(1, ordering: .relaxed)
   }

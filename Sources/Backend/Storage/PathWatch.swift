@@ -4,6 +4,9 @@
 // and tries to open another file that it finds there. A process that has opened such a file also leaves a notice in the
 // old -shm file, which makes the next transaction look at once.
 //
+// A reader of a temporary copy watches the old file. It leaves as soon as that file has changed or has been converted,
+// whether or not it opens, because the copy is outdated.
+//
 // A writer must not acknowledge a commit that no later open will find, whether or not the other file opens.
 
 import CNeedletail
@@ -19,6 +22,7 @@ final class PathWatch: @unchecked Sendable {
   let failure: SnapshotPointer
   private let lock: FileLock
   private let own: FileID
+  private let original: CopiedFile?
   private let options: DatabaseOptions
   /// Keeps the memory of `notice` mapped.
   private let participant: Participant?
@@ -61,9 +65,10 @@ final class PathWatch: @unchecked Sendable {
     guard store.mode != .immutable, fstat(store.descriptor, &status) == 0,
       let absolute = parents?.path ?? absolutePath(path)
     else { return nil }
-    (self.path, lock, own, self.participant) = (absolute, store.lock, FileID(status), participant)
+    (self.path, lock, self.participant) = (absolute, store.lock, participant)
+    (original, own) = (store.original, FileID(store.original?.status ?? status))
     var options = options
-    (options.mustExist, options.warmsCache) = (true, false)
+    (options.mustExist, options.warmsCache, options.converts) = (true, false, false)
     // A trial as the sole writer would change the other file.
     if store.mode.isSoleWriter { options.readOnly = true }
     self.options = options
@@ -143,6 +148,7 @@ final class PathWatch: @unchecked Sendable {
       other = nil
       return false
     }
+    if original?.isSameStore(at: path) == true { return true }
     var now = timespec()
     clock_gettime(CLOCK_REALTIME, &now)
     let (id, changed_ms) = (status.map(FileID.init), status?.st_ctim.milliseconds)
@@ -155,7 +161,10 @@ final class PathWatch: @unchecked Sendable {
     if let changed_ms, file.openedAs_ms == changed_ms { return true }
     var options = options
     options.warn = { _ in }
-    try Database.open(path, options).close()
+    do { try Database.open(path, options).close() } catch .oldFormat {
+      // A trial neither converts nor copies, and does not wait for another process to do so.
+      try OldDatabase(path: path, as: .reader, waits: false)?.close()
+    }
     other?.openedAs_ms = changed_ms
     return true
   }
@@ -202,18 +211,19 @@ final class PathWatch: @unchecked Sendable {
   /// The signs that need no path: another file has taken the -shm file's name, or this one has been deleted.
   private var isAbandoned: Bool {
     var file = stat()
-    return notice.relaxed != 0 || (fstat(lock.borrowedDescriptor, &file) == 0 && file.st_nlink == 0)
+    return notice.relaxed != 0 || (original == nil && fstat(lock.borrowedDescriptor, &file) == 0 && file.st_nlink == 0)
   }
 
   private func look() -> Finding {
-    if nt_names_file(path.systemBytes, own.device, own.inode) { return .unchanged }
+    let hasChanged = original?.hasChanged(at: path) == true
+    if !hasChanged, nt_names_file(path.systemBytes, own.device, own.inode) { return .unchanged }
     var status = stat()
     guard stat(path, &status) == 0 else {
       // Other errors mean that the process may not look, as after it has changed its user.
       return errno == ENOENT || errno == ENOTDIR || isAbandoned ? .other(nil) : .unchanged
     }
     // A copy-up on overlayfs can change the numbers of the open file too.
-    return FileID(status) == own || lock.covers(path: path) ? .unchanged : .other(status)
+    return !hasChanged && (FileID(status) == own || lock.covers(path: path)) ? .unchanged : .other(status)
   }
 }
 

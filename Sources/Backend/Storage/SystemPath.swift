@@ -59,6 +59,13 @@ func realpath(_ path: String, _ resolved: UnsafeMutablePointer<CChar>?) -> Unsaf
 
 @discardableResult func unlink(_ path: String) -> Int32 { unlink(path.systemBytes) }
 
+/// The absolute path without symbolic links.
+func resolvedPath(_ path: String) throws(DatabaseError) -> String {
+  guard let resolved = realpath(path, nil) else { throw .io(operation: "resolve \(path)", errno: errno, offset: 0) }
+  defer { free(resolved) }
+  return String(systemPath: resolved)
+}
+
 /// Resolves no links. Nil if the working directory has been deleted.
 func absolutePath(_ path: String) -> String? {
   guard path.utf8.first != UInt8(ascii: "/") else { return path }

@@ -49,10 +49,13 @@ struct Failure: Error {
       )
     case .treesFull: self.init(NT_NO_SPACE, error.description)
     case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
-    case .unsupportedVersion: self.init(NT_VERSION, error.description)
+    case .unsupportedVersion, .oldFormat: self.init(NT_VERSION, error.description)
+    case .cannotConvert(_, _, let code), .cannotCopy(_, _, let code):
+      // Callers take ENOTSUP for a file that cannot be shared.
+      self.init(code == ENOSPC || code == EDQUOT ? NT_NO_SPACE : NT_IO, error, code == ENOTSUP ? EIO : code)
     case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval:
       self.init(NT_INVALID, error.description)
-    case .inUse: self.init(NT_BUSY, error.description)
+    case .inUse, .oldFileInUse: self.init(NT_BUSY, error.description)
     case .insideUpdate: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
     case .latched, .readOnly: self.init(NT_NOT_WRITABLE, error.description)
     case .unsorted: self.init(NT_EXISTS, "NT_APPEND needs a key that is greater than the tree's last key")

@@ -38,7 +38,9 @@ extension Database {
   }
 
   /// Creates an empty database in an empty store. The meta page is written last: until then, `isUnfinished` holds.
-  static func format(_ store: any PageStore, pageSize: Int) throws(DatabaseError) {
+  static func format(
+    _ store: any PageStore, pageSize: Int, storeID: UInt64 = .random(in: 1...UInt64.max), checkpoint: UInt64 = 1
+  ) throws(DatabaseError) {
     let geometry = try PageGeometry(pageSize: pageSize)
     let stride = FileLayout.metaStride(pageSize: pageSize)
     if store.size > 0, !mutant(.sizeNotRestated) { try store.restateSize() }
@@ -46,7 +48,7 @@ extension Database {
     let size = store.size > store.initialSize ? sizeAtCreation : store.initialSize
     try store.grow(to: max(size, UInt64(8 * stride)))
     let pages = store.size >> geometry.shift
-    let meta = Meta(checkpoint: 1, transaction: 1, pages: pages, storeID: .random(in: 1...UInt64.max))
+    let meta = Meta(checkpoint: checkpoint, transaction: 1, pages: pages, storeID: storeID)
     let free = FreeSpace(geometry: geometry, pages: Int(pages))
     try writeEmptyBitmap(free, area: 0, store: store)
     try store.sync()

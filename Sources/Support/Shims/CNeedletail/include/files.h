@@ -16,6 +16,7 @@
 #include <sys/types.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "sandbox.h"
@@ -245,3 +246,15 @@ static inline int nt_replace_descriptor(int fd, int source) {
 }
 
 static inline int nt_is_tmpfs(int fd) { return nt_file_system(fd) == 0x01021994; }
+
+/// Gives `to` the access control list of `from`, or none if that has none. 0, or -1 with `errno`.
+static inline int nt_copy_acl(int from, int to) {
+  const char *name = "system.posix_acl_access";
+  char list[8192];
+  ssize_t length = fgetxattr(from, name, list, sizeof list);
+  if (length >= 0) return fsetxattr(to, name, list, (size_t)length, 0);
+  if (errno == ERANGE) return -1;
+  // A new file inherits the default list of its directory.
+  (void)fremovexattr(to, name);
+  return 0;
+}
