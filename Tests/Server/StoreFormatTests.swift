@@ -105,7 +105,7 @@ private final class Twin {
     for _ in 0..<2_500 { try links.apply(.txn, guarded(&random, revision: Int64(links.writer.revision))) }
     let (converted, plain) = (links.directory.file("converted"), links.directory.file("raw"))
     #expect(
-      try SnapshotStream(links.database, prepare: StoreFields.prepare).save(to: converted).words[StoreWord.format] == 1)
+      try links.database.entries().backup(to: converted, prepare: StoreFields.prepare).words[StoreWord.format] == 1)
     #expect(try links.database.backup(to: plain).words[StoreWord.format] == 2)
     #expect(try !Twin.entries(of: converted).elementsEqual(links.entries()))
     for file in [converted, plain] {
@@ -115,7 +115,7 @@ private final class Twin {
       #expect(try member.database.write { $0.word(StoreWord.format) } == 2)
     }
     try links.database.write { $0.setWord(StoreWord.format, 1) }
-    #expect(StoreValidator.problem(of: links.database)?.contains("in store format 1") == true)
+    #expect(try StoreValidator.problem(of: links.database.entries())?.contains("in store format 1") == true)
   }
 
   @Test func aConvertedSnapshotResumesInsideALink() throws {

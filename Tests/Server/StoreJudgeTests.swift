@@ -52,9 +52,9 @@ import Testing
 
       let database = try Database.open(directory.path + "/member/db")
       defer { database.close() }
-      #expect(StoreValidator.problem(of: database)?.contains(text) == true)
+      #expect(try StoreValidator.problem(of: database.entries())?.contains(text) == true)
       let file = directory.path + "/snapshot"
-      _ = try SnapshotStream(database, prepare: StoreFields.prepare).save(to: file)
+      _ = try database.entries().backup(to: file, prepare: StoreFields.prepare)
       let verified = #expect(throws: SnapshotError.self) { try StoreValidator.verify(SnapshotReader(file)) }
       #expect(verified.map { "\($0)".contains(text) } == true)
       let target = directory.path + "/restored"
@@ -66,9 +66,9 @@ import Testing
   @Test func aStoreWithValidRevisionsAndLeasesPassesValidationAndRestoresFromASnapshotFile() throws {
     let directory = try changedDirectory { _ in }
     let database = try Database.open(directory.path + "/member/db")
-    #expect(StoreValidator.problem(of: database) == nil)
+    #expect(try StoreValidator.problem(of: database.entries()) == nil)
     let file = directory.path + "/snapshot"
-    _ = try SnapshotStream(database, prepare: StoreFields.prepare).save(to: file)
+    _ = try database.entries().backup(to: file, prepare: StoreFields.prepare)
     database.close()
     try StoreValidator.verify(SnapshotReader(file))
     _ = try SnapshotRestore.run(file, to: directory.path + "/restored")

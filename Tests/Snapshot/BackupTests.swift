@@ -166,7 +166,7 @@ struct BackupTests {
         if isReplacing { try write([1, 2, 3], path) } else { unlink(path) }
         let faults = Faults(at: at, fault)
         let error = failure { () throws(SnapshotError) in
-          _ = try SnapshotStream(database).save(to: path, calls: faults.calls)
+          _ = try database.entries().backup(to: path, calls: faults.calls)
         }
         guard faults.hasFailed else {
           #expect(error == nil)
@@ -262,7 +262,7 @@ struct BackupTests {
       order.append("rename to \($1)")
       return Glibc.rename($0, $1)
     }
-    _ = try SnapshotStream(database).save(to: path, calls: calls)
+    _ = try database.entries().backup(to: path, calls: calls)
     #expect(
       order == [
         "open \(path).part", "write", "sync \(path).part", "rename to \(path)", "open \(directory.path)",

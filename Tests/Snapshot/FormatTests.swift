@@ -54,11 +54,11 @@ struct FormatTests {
     said.index = 5
     said.term = 6
     said.membership = [7, 8, 9]
-    let stream = try SnapshotStream(database) {
+    let prepare: SnapshotPreparation = {
       $0.store = said
       return nil
     }
-    _ = try stream.save(to: directory.file("snapshot"))
+    _ = try database.entries().backup(to: directory.file("snapshot"), prepare: prepare)
     #expect(try SnapshotReader(directory.file("snapshot")).header.store == said)
   }
 

@@ -20,7 +20,12 @@ extension Database {
   public func backup(
     to path: String, progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
-    try SnapshotStream(self).save(to: path, progress: progress)
+    try entries().backup(to: path, progress: progress)
+  }
+
+  /// Pins the newest published state. See `PinnedEntries`.
+  package func entries(checksPath: Bool = true) throws(SnapshotError) -> PinnedEntries {
+    do { return try PinnedEntries(self, checksPath: checksPath) } catch { throw .database(error) }
   }
 }
 
@@ -32,21 +37,35 @@ package func isSameFile(_ a: String, _ b: String) -> Bool {
   return first.st_dev == second.st_dev && first.st_ino == second.st_ino
 }
 
-extension SnapshotStream {
-  /// Writes the whole stream to a file, which must not be the database itself. Nil is standard output.
-  package func save(
-    to path: String?, calls: FileCalls = FileCalls(), progress: ((SnapshotProgress) -> Bool)? = nil
+extension EntrySource {
+  /// Writes a snapshot file, which must not be the database itself. A nil `path` is standard output.
+  package func backup(
+    to path: String?, prepare: SnapshotPreparation = { _ in nil }, calls: FileCalls = FileCalls(),
+    progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
+    let encoder = try SnapshotEncoder(header, prepare: prepare)
     var file: AtomicFile?
     if let path {
-      guard !isSameFile(path, database.filePath) else { throw .database(.inUse(path: path)) }
+      guard !isSameFile(path, self.path) else { throw .database(.inUse(path: path)) }
       file = try AtomicFile(path, calls: calls)
     }
-    while let piece = try next() {
+    func write(_ piece: UnsafeRawBufferPointer?) throws(SnapshotError) {
+      guard let piece else { return }
       if let file { try file.write(piece) } else { try AtomicFile.writeToStandardOutput(piece) }
-      if let progress, !progress(self.progress) { throw .cancelled }
+      if let progress, !progress(encoder.progress) { throw .cancelled }
     }
+    try write(try encoder.headerPiece())
+    for tree in header.trees.indices {
+      try forEach(inTree: tree) { (key, value) throws(SnapshotError) in
+        encoder.beginRecord(tree: tree, key, value)
+        repeat {
+          if encoder.isFrameFull { try write(try encoder.framePiece()) }
+        } while !encoder.copyRecord()
+      }
+    }
+    try write(try encoder.framePiece())
+    try write(try encoder.trailerPiece())
     try file?.commit()
-    return header
+    return encoder.header
   }
 }

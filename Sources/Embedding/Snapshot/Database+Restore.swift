@@ -52,38 +52,23 @@ extension Database {
   public func compact(
     to path: String, pageSize: Int? = nil, progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) {
-    let reader: ReaderHandle
-    do { reader = try makeReader() } catch { throw .database(error) }
-    defer { reader.free() }
-    let view = reader.pin()
-    do { try view.checkOpen() } catch { throw .database(error) }
-    let names = view.treeNames
-    let loader = try DatabaseLoader(path, pageSize: pageSize ?? self.pageSize, trees: Array(names))
-    var done = SnapshotProgress()
-    done.entriesInAll = (0..<names.count).reduce(0) { $0 + view.tree(TreeID(UInt8($1))).count }
-    for tree in 0..<names.count {
-      try Self.copy(view.tree(TreeID(UInt8(tree)))) { (key, value) throws(SnapshotError) in
+    try entries(checksPath: false).compact(to: path, pageSize: pageSize, progress: progress)
+  }
+}
+
+extension EntrySource {
+  /// Copies the entries to a new database file.
+  package func compact(to path: String, pageSize: Int?, progress: ((SnapshotProgress) -> Bool)?) throws(SnapshotError) {
+    let loader = try DatabaseLoader(path, pageSize: pageSize ?? header.pageSize, trees: header.trees.map(\.name))
+    var done = SnapshotProgress(entriesInAll: header.entries)
+    for tree in header.trees.indices {
+      try forEach(inTree: tree) { (key, value) throws(SnapshotError) in
         try loader.add(tree: tree, key, value)
         done.entries += 1
         done.bytes += UInt64(key.count + value.count)
         if let progress, done.entries % 4096 == 0, !progress(done) { throw .cancelled }
       }
     }
-    try loader.finish(words: view.words)
-  }
-
-  private static func copy(
-    _ tree: TreeView, _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(SnapshotError) -> Void
-  ) throws(SnapshotError) {
-    var cursor = tree.cursor()
-    var found: Bool
-    do { found = try cursor.first() } catch { throw .database(error) }
-    while found {
-      let value: UnsafeRawBufferPointer
-      let key: UnsafeRawBufferPointer
-      do { (key, value) = try cursor.entry } catch { throw .database(error) }
-      try body(key, value)
-      do { found = try cursor.next() } catch { throw .database(error) }
-    }
+    try loader.finish(words: header.words)
   }
 }

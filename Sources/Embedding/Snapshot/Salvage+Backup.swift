@@ -22,6 +22,6 @@ extension Salvage {
     let database: Database
     do { database = try Database.open(copy, options) } catch { throw .database(error) }
     defer { database.close() }
-    return try SnapshotStream(database, prepare: prepare).save(to: path, progress: progress)
+    return try database.entries().backup(to: path, prepare: prepare, progress: progress)
   }
 }

@@ -20,7 +20,7 @@ extension DatabaseCommand {
       Back up a running server with needletailctl snapshot save. After a crash, a server's latest writes are only in
       its write-ahead log. The command then fails and keeps an earlier FILE, unless you give --allow-incomplete.
       A corrupt or unreadable page fails the command. With --skip-damaged, the command saves all other pages and lists
-      the skipped ones. This temporarily needs disk space for a second copy next to FILE.
+      the skipped ones. This temporarily needs disk space for a second copy next to FILE, unless PATH has an old format.
       """,
     flags: [.allowIncompleteBackup, .skipDamaged]
   ) { line throws(Failure) in
@@ -28,21 +28,13 @@ extension DatabaseCommand {
     let file = try file(in: line.arguments[0])
     do { try OfflineCopy(of: file)?.requireMember() } catch { throw .failed("\(error)") }
     let output = try BackupOutput(line.arguments[1])
-    if line.isOn(.skipDamaged) { return try salvage(line.arguments[0], to: output) }
-    let database = try open(line.arguments[0])
-    defer { database.close() }
-    try requireData(in: database, line.arguments[0])
-    let applied = database.durableWords[StoreWord.appliedIndex]
+    if line.isOn(.skipDamaged) { return try salvage(file, to: output) }
+    let source = try entries(of: file)
+    defer { source.close() }
+    try requireData(in: source)
+    let applied = source.header.words[StoreWord.appliedIndex]
     try checkComplete(file, applied: applied, acceptsLoss: line.isOn(.allowIncompleteBackup))
-    let bar = ProgressLine("backed up")
-    let stream: SnapshotStream
-    let header: SnapshotHeader
-    do throws(SnapshotError) {
-      stream = try SnapshotStream(database, prepare: StoreFields.prepare)
-      header = try stream.save(to: output.path) { bar.show($0) }
-    } catch { throw .failed(AtomicFile.message(for: error)) }
-    bar.end()
-    output.report("\(output.name): \(header.entries) entries, \(stream.progress.bytes) bytes")
+    output.report(try output.save(source).summary)
   }
 
   private struct BackupOutput {
@@ -57,39 +49,68 @@ extension DatabaseCommand {
       signal(SIGPIPE, SIG_IGN)
     }
 
-    var name: String { path ?? "standard output" }
+    typealias Saved = (header: SnapshotHeader, summary: String)
+
+    func save(_ source: some EntrySource) throws(Failure) -> Saved {
+      try save { (show) throws(SnapshotError) in
+        try source.backup(to: path, prepare: StoreFields.prepare, progress: show)
+      }
+    }
+
+    func save(_ salvage: Salvage) throws(Failure) -> Saved {
+      try save { (show) throws(SnapshotError) in
+        try salvage.backup(to: path, prepare: StoreFields.prepare, progress: show)
+      }
+    }
+
+    private func save(
+      with write: (_ progress: @escaping (SnapshotProgress) -> Bool) throws(SnapshotError) -> SnapshotHeader
+    ) throws(Failure) -> Saved {
+      let bar = ProgressLine("backed up")
+      defer { bar.end() }
+      var bytes: UInt64 = 0
+      do {
+        let header = try write {
+          bytes = $0.bytes
+          return bar.show($0)
+        }
+        return (header, "\(path ?? "standard output"): \(header.entries) entries, \(bytes) bytes")
+      } catch { throw .failed(AtomicFile.message(for: error)) }
+    }
 
     func report(_ line: String) { if path == nil { printError(line) } else { print(line) } }
   }
 
-  private static func salvage(_ path: String, to output: BackupOutput) throws(Failure) {
-    let bar = ProgressLine("backed up")
-    if let database = try? open(path, immutable: true) {
-      defer { database.close() }
-      try requireData(in: database, path)
+  private static func salvage(_ file: String, to output: BackupOutput) throws(Failure) {
+    let options = reading(immutable: true)
+    let old: OldEntries?
+    do { old = try OldEntries(file, skipsDamage: true) } catch { throw failure(error, opening: file, options) }
+    if let old {
+      defer { old.close() }
+      try requireData(in: old)
+      return try report(output.save(old), of: file, losses: old.losses, to: output)
+    }
+    if let source = try? entries(of: file, immutable: true) {
+      defer { source.close() }
+      try requireData(in: source)
     }
     let salvage: Salvage
-    let header: SnapshotHeader
-    let file = try file(in: path)
-    var options = DatabaseOptions()
-    (options.readOnly, options.immutable) = (true, true)
     do { salvage = try Salvage(file) } catch { throw failure(error, opening: file, options) }
-    var bytes: UInt64 = 0
-    do {
-      header = try salvage.backup(to: output.path, prepare: StoreFields.prepare) {
-        bytes = $0.bytes
-        return bar.show($0)
-      }
-    } catch { throw .failed(AtomicFile.message(for: error)) }
-    bar.end()
-    try checkComplete(file, applied: header.store.index, acceptsLoss: true)
-    for loss in salvage.losses {
+    let saved = try output.save(salvage)
+    try report(saved, of: file, losses: salvage.losses, to: output)
+  }
+
+  private static func report(
+    _ saved: BackupOutput.Saved, of file: String, losses: [Salvage.Loss], to output: BackupOutput
+  ) throws(Failure) {
+    try checkComplete(file, applied: saved.header.store.index, acceptsLoss: true)
+    for loss in losses {
       let entries = loss.entries == 1 ? "1 entry" : "\(loss.entries) entries"
       let tree = DatabaseKind.title(of: loss.tree)
       output.report("skipped page \(loss.page): \(entries) of tree \(tree): \(loss.why.escapingControls)")
     }
-    let missing = salvage.losses.reduce(0) { $0 &+ $1.entries }
-    output.report("\(output.name): \(header.entries) entries, \(bytes) bytes; \(missing) entries skipped")
+    let missing = losses.reduce(0) { $0 &+ $1.entries }
+    output.report("\(saved.summary); \(missing) entries skipped")
   }
 
   static let compact = DatabaseCommand(
@@ -97,20 +118,21 @@ extension DatabaseCommand {
     details: """
       OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.
       To use it for a stopped server, move it to member/db in the data directory and leave the WAL as it is.
+      OUTPUT always has the current format, so this also converts a file of an earlier release. Only OUTPUT needs space.
       """,
     flags: [pageSizeFlag]
   ) { line throws(Failure) in
     try line.expect(2)
     try requireFile(line.arguments[1])
     let pageSize = try line.pageSize(pageSizeFlag)
-    let database = try open(line.arguments[0])
-    defer { database.close() }
+    let source = try entries(of: file(in: line.arguments[0]))
+    defer { source.close() }
     let bar = ProgressLine("compacted")
-    do { try database.compact(to: line.arguments[1], pageSize: pageSize) { bar.show($0) } } catch {
+    do { try source.compact(to: line.arguments[1], pageSize: pageSize) { bar.show($0) } } catch {
       throw .failed("\(error)")
     }
     bar.end()
-    print("\(line.arguments[1]): \(size(line.arguments[1])) bytes, was \(database.statistics.fileBytes)")
+    print("\(line.arguments[1]): \(size(line.arguments[1])) bytes, was \(size(source.path))")
   }
 
   static let restore = DatabaseCommand(
@@ -142,9 +164,8 @@ extension DatabaseCommand {
   }
 
   /// Rejects the placeholder database of an unfinished rescue, which would look like an intact, empty store.
-  static func requireData(in database: Database, _ path: String) throws(Failure) {
-    let file = try file(in: path)
-    do { try OfflineCopy(of: file)?.requireData(in: database) } catch { throw .failed("\(error)") }
+  static func requireData(in source: some EntrySource) throws(Failure) {
+    do { try OfflineCopy(of: source.path)?.requireData(in: source) } catch { throw .failed("\(error)") }
   }
 
   static func requireFile(_ output: String) throws(Failure) {

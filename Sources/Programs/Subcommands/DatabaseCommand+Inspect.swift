@@ -5,6 +5,7 @@ import NeedletailBackend
 import NeedletailBytes
 import NeedletailDumps
 import NeedletailMember
+import NeedletailSnapshot
 
 extension DatabaseCommand {
   static let check = DatabaseCommand(
@@ -17,22 +18,22 @@ extension DatabaseCommand {
       """
   ) { line throws(Failure) in
     try line.expect(1)
-    let database = try open(line.arguments[0], immutable: true)
-    defer { database.close() }
-    let report: CheckReport
-    do { report = try database.check() } catch { throw .failed("\(error)") }
-    show(report, pageSize: database.pageSize)
     let file = try file(in: line.arguments[0])
+    let source = try entries(of: file, immutable: true)
+    defer { source.close() }
+    let report: CheckReport
+    do { report = try source.check() } catch { throw .failed("\(error)") }
+    show(report, pageSize: source.header.pageSize)
     guard report.isClean else {
       let more = report.problems.count == CheckReport.problemsMax ? "at least " : ""
       throw .failed("\(file): \(more)\(report.problems.count) problems")
     }
-    if let problem = StoreValidator.problem(of: database) {
+    if let problem = StoreValidator.problem(of: source) {
       throw .failed(
         "\(file): the pages are intact, but their contents are invalid: \(problem). Restore a snapshot: "
           + "needletailctl snapshot restore FILE --data-dir DIR")
     }
-    try requireData(in: database, file)
+    try requireData(in: source)
     print("\(file): clean")
   }
 
@@ -62,7 +63,10 @@ extension DatabaseCommand {
       """
   ) { line throws(Failure) in
     try line.expect(1)
-    let database = try open(line.arguments[0])
+    var options = reading()
+    // The statistics of a temporary copy would mislead.
+    options.converts = false
+    let database = try open(file: file(in: line.arguments[0]), options)
     defer { database.close() }
     let trees: [TreeStatistics]
     do { trees = try database.treeStatistics() } catch { throw .failed("\(error)") }
@@ -99,7 +103,11 @@ extension DatabaseCommand {
     flags: [.hex, .all, .rawPageSize]
   ) { line throws(Failure) in
     guard line.arguments.count >= 2 else { throw .usage("arguments are missing") }
-    let file = try RawDatabaseFile(file(in: line.arguments[0]), pageSize: try line.pageSize(.rawPageSize))
+    let path = try file(in: line.arguments[0])
+    if let version = OldDatabase.version(ofFileAt: path) {
+      throw .failed("\(DatabaseError.oldFormat(path: path, version: version))")
+    }
+    let file = try RawDatabaseFile(path, pageSize: try line.pageSize(.rawPageSize))
     defer { file.close() }
     if file.isInUse { printError("note: a running process has this file open; pages may change while they are read") }
     var isMissing = false

@@ -17,6 +17,7 @@ extension DatabaseCommand {
 
       A missing FILE is created, with its directory. Otherwise the entries are added, and replace those with the same key.
       The import is atomic: if it fails, nothing changes. FILE must not be a server's database.
+      A FILE of an earlier release is converted first, and stays converted if the import fails.
       Named databases may have dupsort, integerkey and integerdup. Databases with reversekey or reversedup are rejected.
       Avoid mdb_dump -p: some versions do not escape backslashes, which makes the dump ambiguous.
       The import fails if the dump is ambiguous, or has only the names of its databases.
@@ -49,19 +50,26 @@ extension DatabaseCommand {
     flags: [.tree, .print]
   ) { line throws(Failure) in
     try line.expect(1)
-    let database = try open(line.arguments[0])
-    defer { database.close() }
-    let checking = ProgressLine("checked")
-    let bar = ProgressLine("exported")
-    try reportingErrors(checking, bar) {
+    let file = try file(in: line.arguments[0])
+    try reportingErrors {
+      if let old = try OldDatabase(path: file) {
+        defer { old.close() }
+        guard old.hasPackedTrees else { return try export(old, line) }
+      }
+      let database = try open(file: file, reading())
+      defer { database.close() }
       var reader = try Reader(database: database, checks: .entries)
-      let snapshot = reader.begin()
-      let job = try DumpExport(snapshot, only: line[.tree]) { checking.show(entries: $0) }
-      checking.end()
-      var writer = DumpWriter(
-        encoding: line.isOn(.print) ? .print : .bytevalue, mapSize: job.mapSize, write: writeOutput)
-      try job.write(snapshot, to: &writer) { bar.show(entries: $0, of: job.entries) }
+      try export(reader.begin(), line)
     }
+  }
+
+  private static func export(_ trees: borrowing some NamedTrees & ~Copyable & ~Escapable, _ line: Line) throws {
+    let (checking, bar) = (ProgressLine("checked"), ProgressLine("exported"))
+    defer { for line in [checking, bar] { line.end() } }
+    let job = try DumpExport(trees, only: line[.tree]) { checking.show(entries: $0) }
+    checking.end()
+    var writer = DumpWriter(encoding: line.isOn(.print) ? .print : .bytevalue, mapSize: job.mapSize, write: writeOutput)
+    try job.write(trees, to: &writer) { bar.show(entries: $0, of: job.entries) }
   }
 
   /// Ends the progress lines first, so that an error starts on a line of its own.

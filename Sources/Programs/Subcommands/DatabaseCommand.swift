@@ -38,6 +38,8 @@ package struct DatabaseCommand: Sendable {
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
             If programs share the file, check, import and backup --skip-damaged cannot run beside a sole writer,
             or during a writer's turn.
+            check, backup, compact and export read a file of an earlier release as it is, and import converts it. stats
+            and dump-page reject it. To convert it yourself, run compact.
         """,
       commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
@@ -177,20 +179,39 @@ extension DatabaseCommand {
 
   static let pageSizeFlag = Flag("page-size", "page size of the new file in bytes, 512 to 65536 (default: unchanged)")
 
-  /// Opens the database read-only. Unless `immutable` is set, it attaches to a shared file as a reader.
-  static func open(_ path: String, immutable: Bool = false) throws(Failure) -> Database {
+  /// Unless `immutable` is set, such an open attaches to a shared file as a reader.
+  static func reading(immutable: Bool = false) -> DatabaseOptions {
     var options = DatabaseOptions()
-    (options.readOnly, options.immutable) = (true, immutable)
-    options.create = false
-    return try open(file: file(in: path), options)
+    (options.readOnly, options.immutable, options.create) = (true, immutable, false)
+    return options
   }
 
+  /// Reads a file of any version as it is.
+  static func entries(of file: String, immutable: Bool = false) throws(Failure) -> any EntrySource {
+    let options = reading(immutable: immutable)
+    do { return try openEntries(file, options) } catch { throw failure(error, opening: file, options) }
+  }
+
+  /// Converts an old file, or copies it for a reader, unless `options` forbid that.
   static func open(file: String, _ options: DatabaseOptions) throws(Failure) -> Database {
+    let bar = ProgressLine("converted")
+    defer { bar.end() }
+    var options = options
+    options.conversionProgress = { entries, total in
+      bar.show(entries: entries, of: total)
+      // A warning may follow.
+      if entries == total { bar.end() }
+    }
     do { return try Database.open(file, options) } catch { throw failure(error, opening: file, options) }
   }
 
   /// The engine's message for a file in use speaks of its API.
   static func failure(_ error: DatabaseError, opening file: String, _ options: DatabaseOptions) -> Failure {
+    if case .corrupt = error, OldDatabase.version(ofFileAt: file) != nil {
+      return .failed(
+        "\(file) has an old format: \(error). Save the intact pages with needletail db backup --skip-damaged, and restore them"
+      )
+    }
     guard case .inUse = error else { return .failed("\(error)") }
     guard !FileLock.isShared(file) else { return .failed("\(file) \(SharingReport.conflict(at: file, options))") }
     return .failed(

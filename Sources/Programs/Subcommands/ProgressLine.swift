@@ -2,12 +2,13 @@
 
 import Glibc
 import NeedletailSnapshot
+import Synchronization
 
-final class ProgressLine {
+final class ProgressLine: Sendable {
   private let verb: String
   private let isTerminal = isatty(STDERR_FILENO) == 1
   private let start_s = time(nil)
-  private var next_s = 0
+  private let next_s = Atomic(0)
 
   init(_ verb: String) { self.verb = verb }
 
@@ -23,15 +24,14 @@ final class ProgressLine {
   }
 
   func end() {
-    if next_s > 0 { printError("") }
-    next_s = 0
+    if next_s.exchange(0, ordering: .relaxed) > 0 { printError("") }
   }
 
   private func show(text: @autoclosure () -> String) {
     guard isTerminal else { return }
     let now = time(nil)
-    guard now >= next_s else { return }
-    next_s = now + 1
+    guard now >= next_s.load(ordering: .relaxed) else { return }
+    next_s.store(now + 1, ordering: .relaxed)
     var line = "\r\(text())\u{1B}[K"
     line.withUTF8 { _ = write(STDERR_FILENO, $0.baseAddress, $0.count) }
   }

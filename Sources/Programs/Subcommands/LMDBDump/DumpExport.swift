@@ -12,7 +12,9 @@ struct DumpExport {
   private(set) var mapSize: UInt64 = 64 << 20
 
   /// Checks the tree `only`, or all trees, before any output: mdb_load would keep the first part of a failed export.
-  init(_ snapshot: borrowing ReadTransaction, only: String?, progress: (_ entries: UInt64) -> Void) throws {
+  init(
+    _ snapshot: borrowing some NamedTrees & ~Copyable & ~Escapable, only: String?, progress: (_ entries: UInt64) -> Void
+  ) throws {
     let all = try snapshot.treeNames().filter { $0 != DumpFormat.separateDefaultMark }
     let names = only.map { Self.trees(named: $0, among: all) } ?? all
     // mdb_load puts a section without a name into the database that was named last.
@@ -21,9 +23,10 @@ struct DumpExport {
       trees.filter { $0 != DumpFormat.unnamedTree }.map { Array(Self.database(in: $0).name.utf8) })
     try checkNamesDiffer()
     for tree in trees {
-      try checkName(of: tree, snapshot)
+      try checkName(of: tree)
       let (name, kind) = Self.database(in: tree)
       try Self.forEachEntry(of: tree, in: snapshot, databases) { key, value in
+        if tree == DumpFormat.unnamedTree { try checkUnnamedKey(key) }
         try count(key: key.byteCount, value: value.byteCount, name, kind)
         progress(entries)
       }
@@ -33,7 +36,8 @@ struct DumpExport {
   }
 
   func write(
-    _ snapshot: borrowing ReadTransaction, to writer: inout DumpWriter, progress: (_ entries: UInt64) -> Void
+    _ snapshot: borrowing some NamedTrees & ~Copyable & ~Escapable, to writer: inout DumpWriter,
+    progress: (_ entries: UInt64) -> Void
   ) throws {
     if trees.isEmpty {
       writer.beginSection(name: nil)
@@ -67,24 +71,22 @@ struct DumpExport {
 
   /// Visits the keys and values as LMDB stores them.
   private static func forEachEntry(
-    of tree: String, in snapshot: borrowing ReadTransaction, _ databases: Set<[UInt8]>,
+    of tree: String, in snapshot: borrowing some NamedTrees & ~Copyable & ~Escapable, _ databases: Set<[UInt8]>,
     _ visit: (RawSpan, RawSpan) throws -> Void
   ) throws {
     let (name, kind) = Self.database(in: tree)
     var previous: DatabaseKind.Entry?
-    var entries = try snapshot.tree(tree).entries()
-    while let entry = try entries.next() {
+    try snapshot.forEach(inTreeNamed: tree) { storedKey, storedValue in
       guard kind != .plain else {
         // mdb_load makes its own record of each named database. `python -m needletail run` imitates them.
-        if tree == DumpFormat.unnamedTree, isRecord(entry.value),
-          databases.contains(entry.key.withUnsafeBytes { Array($0) })
+        if tree == DumpFormat.unnamedTree, isRecord(storedValue),
+          databases.contains(storedKey.withUnsafeBytes { Array($0) })
         {
-          continue
+          return
         }
-        try visit(entry.key, entry.value)
-        continue
+        return try visit(storedKey, storedValue)
       }
-      let stored = (key: entry.key.withUnsafeBytes { Array($0) }, value: entry.value.withUnsafeBytes { Array($0) })
+      let stored = (key: storedKey.withUnsafeBytes { Array($0) }, value: storedValue.withUnsafeBytes { Array($0) })
       guard let (key, value) = kind.decode(stored) else {
         throw DumpError("tree '\(name)' has an entry that is not a duplicate: export the others with --tree")
       }
@@ -125,7 +127,7 @@ struct DumpExport {
     }
   }
 
-  private func checkName(of tree: String, _ snapshot: borrowing ReadTransaction) throws {
+  private func checkName(of tree: String) throws(DumpError) {
     guard tree != DumpFormat.unnamedTree else { return }
     let name = Self.database(in: tree).name
     let bytes = Array(name.utf8)
@@ -134,12 +136,14 @@ struct DumpExport {
         "tree \(String(name.prefix(64)).debugDescription): LMDB needs a name of at most \(DumpFormat.lmdbKeyMax) "
           + "bytes without NUL or line breaks: export the other trees with --tree")
     }
-    guard trees.first == DumpFormat.unnamedTree else { return }
-    let unnamed = try snapshot.tree(DumpFormat.unnamedTree)
-    if let value = try unnamed.get(bytes.span.bytes), !Self.isRecord(value) {
-      throw DumpError(
-        "'\(name)' is both a tree and a key of the tree \(DumpFormat.unnamedTree), which LMDB cannot store: "
-          + "export them to separate environments with --tree")
-    }
+  }
+
+  private func checkUnnamedKey(_ key: RawSpan) throws(DumpError) {
+    guard !databases.isEmpty else { return }
+    let name = key.withUnsafeBytes { Array($0) }
+    guard databases.contains(name) else { return }
+    throw DumpError(
+      "'\(String(decoding: name, as: UTF8.self))' is both a tree and a key of the tree \(DumpFormat.unnamedTree), "
+        + "which LMDB cannot store: export them to separate environments with --tree")
   }
 }

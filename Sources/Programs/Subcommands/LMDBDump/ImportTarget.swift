@@ -26,10 +26,10 @@ enum ImportTarget {
   }
 
   private static func rejectServerDatabase(_ path: String) throws {
-    let database = try DatabaseCommand.open(path)
-    defer { database.close() }
+    let source = try DatabaseCommand.entries(of: DatabaseCommand.file(in: path))
+    defer { source.close() }
     // The public API cannot set user words.
-    guard database.durableWords.allSatisfy({ $0 == 0 }) else {
+    guard source.header.words.allSatisfy({ $0 == 0 }) else {
       throw DumpError("\(path) is a server's database, which only the server may change: import into another file")
     }
   }

@@ -151,15 +151,15 @@ package final class DataDirectory: MemberDirectory {
     try syncDirectory(directory)
   }
 
-  /// The words of the last checkpoint in the database file at `path`.
-  static func durableWords(of path: String) throws(RecoveryError) -> [UInt64] {
+  /// The last checkpoint of the database file at `path`. An old file is neither converted nor copied.
+  static func checkpoint(of path: String) throws(RecoveryError) -> SnapshotHeader {
     var options = DatabaseOptions()
     options.readOnly = true
     options.create = false
-    let database: Database
-    do { database = try Database.open(path, options) } catch { throw .database(error) }
-    defer { database.close() }
-    return database.durableWords
+    let source: any EntrySource
+    do { source = try openEntries(path, options) } catch { throw .database(error) }
+    defer { source.close() }
+    return source.header
   }
 
   package static func syncDirectory(_ path: String) throws(RecoveryError) {

@@ -6,6 +6,7 @@
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailSnapshot
 import NeedletailWAL
 
 package struct LogInspection: Sendable {
@@ -67,7 +68,7 @@ package final class LogCare {
   private static func applied(_ path: String) throws(RecoveryError) -> LogMark {
     // A crash before the first checkpoint can leave no database.
     guard access(path, F_OK) == 0 else { return LogMark() }
-    let words = try DataDirectory.durableWords(of: path)
+    let words = try DataDirectory.checkpoint(of: path).words
     if words[StoreWord.format] != 0 {
       do { _ = try StoreCheck(words: words) } catch { throw .store(error) }
     }

@@ -1,5 +1,4 @@
 // Which acknowledged writes a copy of a stopped member's database may lack. The database ends at its last checkpoint.
-import NeedletailBackend
 import NeedletailSnapshot
 import NeedletailWAL
 
@@ -28,12 +27,8 @@ package struct OfflineCopy {
   }
 
   /// Throws if the database is the placeholder of a rescue.
-  package func requireData(in database: Database) throws(RecoveryError) {
-    let reader: ReaderHandle
-    do { reader = try database.makeReader() } catch { throw .database(error) }
-    defer { reader.free() }
-    defer { reader.unpin() }
-    if (try? MemberTable(database, reader.pin()))?.awaitsRescue == true { throw .rescueUnfinished(path: member) }
+  package func requireData(in source: some EntrySource) throws(RecoveryError) {
+    if MemberTable.awaitsRescue(in: source) { throw .rescueUnfinished(path: member) }
   }
 
   private var device: ReadOnlyLogDevice { ReadOnlyLogDevice(member + "/wal") }

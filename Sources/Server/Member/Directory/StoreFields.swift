@@ -29,7 +29,19 @@ package enum StoreFields {
 package enum StoreValidator {
   /// Checks the store's content, beyond the engine's own checks. Nil if it is intact, or if the database is not a
   /// server's.
-  package static func problem(of database: Database) -> String? { database.storeProblem().map(text) }
+  package static func problem(of source: some EntrySource) -> String? {
+    guard source.header.words[StoreWord.format] != 0 else { return nil }
+    let check: StoreCheck
+    do { check = try StoreCheck(words: source.header.words) } catch { return text(error) }
+    for (tree, name) in source.header.trees.map(\.name).enumerated() {
+      do throws(SnapshotError) {
+        try source.forEach(inTree: tree) { (key, value) throws(SnapshotError) in
+          do throws(MVCCError) { try check.check(tree: name, key, value) } catch { throw .library(text(error)) }
+        }
+      } catch { return "\(error)" }
+    }
+    return nil
+  }
 
   /// Reads a snapshot to its end, and validates all its content.
   package static func verify(_ reader: SnapshotReader) throws(SnapshotError) {

@@ -12,6 +12,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft
+import NeedletailSnapshot
 
 package struct MemberRecord: Equatable, Sendable {
   package var member: Member
@@ -117,6 +118,14 @@ extension MemberTable {
   /// Loads the table. It is empty if the database has none.
   package init(_ database: Database, _ view: SnapshotView) throws(MVCCError) {
     try self.init(database.tree(named: MemberTable.treeName).map(view.tree))
+  }
+
+  /// False if the table cannot be read, which the caller's own pass over the entries reports.
+  static func awaitsRescue(in source: some EntrySource) -> Bool {
+    guard let tree = source.header.trees.firstIndex(where: { $0.name == treeName }) else { return false }
+    var isFound = false
+    try? source.forEach(inTree: tree) { name, _ in isFound = isFound || name.elementsEqual(Row.awaitsRescue) }
+    return isFound
   }
 
   init(_ tree: TreeView?) throws(MVCCError) {

@@ -3,6 +3,7 @@
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailSnapshot
 import NeedletailWAL
 
 extension DataDirectory {
@@ -16,7 +17,7 @@ extension DataDirectory {
   private func finishPreparedRescue() throws(RecoveryError) {
     let prepared = path + "/member/installed.db"
     guard access(prepared, F_OK) == 0 else { return }
-    guard try DataDirectory.durableWords(of: prepared)[StoreWord.appliedIndex] > appliedIndex() else {
+    guard try DataDirectory.checkpoint(of: prepared).words[StoreWord.appliedIndex] > appliedIndex() else {
       unlink(prepared)
       return
     }
@@ -27,7 +28,9 @@ extension DataDirectory {
   /// 0 if the database is missing or corrupt, and must therefore be replaced.
   private func appliedIndex() throws(RecoveryError) -> UInt64 {
     guard access(databasePath, F_OK) == 0 else { return 0 }
-    do throws(RecoveryError) { return try DataDirectory.durableWords(of: databasePath)[StoreWord.appliedIndex] } catch {
+    do throws(RecoveryError) {
+      return try DataDirectory.checkpoint(of: databasePath).words[StoreWord.appliedIndex]
+    } catch {
       guard error.isDatabaseFailure else { throw error }
       try SnapshotInstall(self).moveDatabaseAside()
       return 0
@@ -38,12 +41,15 @@ extension DataDirectory {
   /// that was opened only once, and has revisions but no applied entry.
   private func markRestored() throws(RecoveryError) {
     guard identityFile.version == 1, !DataDirectory.holdsLog(logPath), access(databasePath, F_OK) == 0 else { return }
-    var options = DatabaseOptions()
-    options.readOnly = true
-    guard let database = try? Database.open(databasePath, options) else { return }
-    defer { database.close() }
-    let words = database.durableWords
-    guard database.lives == 1, words[StoreWord.appliedIndex] == 0, words[StoreWord.revision] > Store.firstRevision
+    let found: SnapshotHeader
+    do { found = try DataDirectory.checkpoint(of: databasePath) } catch {
+      // Recovery reports a corrupt file. After any other error it could open the file, and so destroy the evidence.
+      guard error.isDatabaseFailure else { throw error }
+      return
+    }
+    // Each open for writing began a new range of 2⁴⁰ transaction numbers.
+    let (opens, words) = (found.transaction >> 40, found.words)
+    guard opens == 1, words[StoreWord.appliedIndex] == 0, words[StoreWord.revision] > Store.firstRevision
     else { return }
     try save(parts: .tree)
   }
