@@ -65,7 +65,8 @@ struct ServerProcess {
     figures.sample(node.database)
     let metrics = (0..<group.count).map { _ in ThreadMetrics() }
     let page = MetricsPage(
-      node.status, figures: figures, group: group, threads: metrics, quotaBytes: quotaBytes, watch: node.watch.figures,
+      node.status, figures: figures, group: group, threads: metrics,
+      quotaBytes: node.quota.bytes.map { Int64(clamping: $0) } ?? quotaBytes, watch: node.watch.figures,
       showsHandlingTimes: options.http.showsHandlingTimes, memberID: node.directory.identity.memberID,
       peerSecurity: memberSecurity?.rules)
     let context = FrontendContext(
@@ -83,7 +84,7 @@ struct ServerProcess {
     let others = node.mismatchedMembers()
     guard others.isEmpty else { throw .inconsistent(members: others) }
     try security?.start()
-    if replica == nil { announceQuota() }
+    if replica == nil { announceQuota(node.quota) }
     announceRequestLimit()
     announceHugePages(node.database)
     announceUnavailableCalls()
@@ -126,6 +127,7 @@ struct ServerProcess {
         options.peerListeners = try start.listen()
       }
       options.reactors = group.count
+      options.database.conversionProgress = ConversionLog(logger).report
       options.isExpelled = { ending.begin($0) }
       do throws(RecoveryError) { return try makeNode(options, group) } catch {
         guard case .bootstrapInterrupted = error, try start.rediscover(&options.cluster) else { throw .recovery(error) }
@@ -156,7 +158,12 @@ struct ServerProcess {
     options.node.quota.configuredBytes == 0 ? QuotaOptions.standardBytes : options.node.quota.configuredBytes
   }
 
-  private func announceQuota() {
+  private func announceQuota(_ quota: Quota) {
+    if let configured = options.node.quota.bytes, let raised = quota.bytes, raised > configured {
+      logger.warning(
+        "raised the quota by as much as the conversion has grown the store: increase --quota-backend-bytes",
+        metadata: ["added-bytes": .number(raised - configured)])
+    }
     let size: Logger.Metadata = ["quota-size-bytes": .number(quotaBytes)]
     guard quotaBytes >= 0 else { return logger.info("disabled backend quota", metadata: size) }
     guard options.node.quota.configuredBytes > 0 else {

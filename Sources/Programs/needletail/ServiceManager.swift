@@ -21,6 +21,9 @@ struct ServiceManager {
       metadata: ["NOTIFY_SOCKET": "\(address)", "error": "\(String(cString: strerror(code)))"])
   }
 
+  /// Keeps a start from timing out within that time. `notify` reports a socket that does not work.
+  func extendTimeout(seconds: Int) { _ = send("EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)") }
+
   /// Returns errno, or 0.
   private func send(_ state: String) -> Int32 {
     var target = sockaddr_un()

@@ -60,7 +60,10 @@ extension Node {
   private static func open(
     _ directory: DataDirectory, _ options: NodeOptions, _ logger: Logger
   ) throws(RecoveryError) -> Recovered {
+    let allowance = QuotaAllowance(directory, options.quota)
+    allowance.beforeOpen()
     let database = try openDatabase(directory, options)
+    allowance.afterOpen(database)
     let recovered: Recovered
     do throws(RecoveryError) {
       var recovery = Recovery(directory, try openStore(database, directory, options), options.cluster) {
@@ -99,6 +102,8 @@ extension Node {
       return try Database(store: try makePageStore(), path: path, options: databaseOptions)
     } catch {
       switch error {
+      // The missing file is then not the database, but one that its conversion needs.
+      case .io(_, ENOENT, _) where OldDatabase.version(ofFileAt: path) != nil: throw .database(error)
       case .io(_, ENOENT, _), .notADatabase: throw databaseOptions.mustExist ? .treeLost(path: path) : .database(error)
       default: throw .database(error)
       }

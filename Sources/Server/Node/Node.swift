@@ -107,7 +107,8 @@ package final class Node: @unchecked Sendable {
     let (store, status) = (recovered.store, try NodeStatus(recovered, options.consensus))
     let inbox = MemberInbox(
       recovered, status, options.consensus, clock: monotonicNanoseconds, bootClock: bootNanoseconds, wake: signal.send)
-    let quota = Quota(options.quota, used: recovered.applier.bytesInUse)
+    let used = recovered.applier.bytesInUse
+    let quota = Quota(options.quota, allowance: QuotaAllowance(directory, options.quota).bytes(inUse: used), used: used)
     context = ServiceContext(store, inbox, quota, clients: clients, logger: logger, onFailure: onFailure)
     let (sink, latch) = (context.sink, context.latch)
 

@@ -52,8 +52,9 @@ package final class Quota: Sendable {
   private let used: Atomic<Int>
   private let pages = Atomic<Int>(0)
 
-  package init(_ options: QuotaOptions, used: UInt64) {
-    bytes = options.bytes
+  /// `allowance`: see `QuotaAllowance`.
+  package init(_ options: QuotaOptions, allowance: UInt64 = 0, used: UInt64) {
+    bytes = options.bytes.map { $0 + min(allowance, $0) }
     self.used = Atomic(Int(clamping: used))
     taken = Atomic(Int(clamping: used))
   }
