@@ -15,13 +15,14 @@ from typing import Any
 
 import pytest
 from harness.disks import resize, small_disk
+from harness.node import run
 from harness.released import RELEASED, contents, expected, extract, history, unpack
 from harness.steps import kill_at_step
 from harness.testbed import Node, Testbed, copy_directory, initial_cluster
 from harness.values import store_format
 
 from .conftest import Steps
-from .procedures import agreed_history, database, write_everywhere
+from .procedures import agreed_history, assert_exits_with, database, write_everywhere
 
 VERSIONS = ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"]
 # An archive and the directory in it.
@@ -115,7 +116,7 @@ def test_first_start_killed_at_every_step(new_testbed: Callable[[str], Testbed],
 # With a few free blocks, small files such as the term file can be created while the database cannot grow.
 @pytest.mark.parametrize("free_kib", [0, 16])
 @pytest.mark.parametrize("old", [*STORED, "0.2.0-before-checkpoint"], indirect=True)
-def test_opens_on_a_full_disk(server: Node, old: OldDirectory, tmp_path: Path, free_kib: int) -> None:
+def test_opens_on_a_full_disk_once_it_is_converted_elsewhere(server: Node, old: OldDirectory, tmp_path: Path, free_kib: int) -> None:
     with contextlib.ExitStack() as stack:
         try:
             disk = Path(stack.enter_context(small_disk("tmpfs", str(tmp_path), 1024)))
@@ -125,6 +126,13 @@ def test_opens_on_a_full_disk(server: Node, old: OldDirectory, tmp_path: Path, f
         # Not a sparse copy: a server's own files have their blocks allocated.
         shutil.copytree(old.path, server.directory)
         # Shrinking the file system is faster than filling it.
+        resize(disk, shutil.disk_usage(disk).used + (free_kib << 10))
+        assert_exits_with(server.start(), "needletail db compact OLD NEW")
+
+        done = run(server.program, "db", "compact", server.directory, tmp_path / "converted")
+        assert done.returncode == 0, done.stderr
+        resize(disk, 1 << 30)
+        shutil.copyfile(tmp_path / "converted", database(server))
         resize(disk, shutil.disk_usage(disk).used + (free_kib << 10))
 
         assert_opens(server, old)
