@@ -42,17 +42,22 @@ enum Conversion {
   /// The checkpoint number in the first meta page of a fresh copy. Other files have only odd numbers there.
   static var freshCheckpoint: UInt64 { 4 }
 
-  /// Called by every open before it takes a lock. It reads one page of a current file. Throws `oldFormat`.
+  /// Called by every open before it takes a lock. It reads one page of a current file. Throws `oldFormat`
+  /// or `oldFileInUse`.
   static func admit(_ lock: FileLock, path: String, as mode: AccessMode, _ options: DatabaseOptions)
     throws(DatabaseError)
   {
     guard let page = OldMetaPage.first(in: lock.borrowedDescriptor) else { return }
-    if page.isOld { throw .oldFormat(path: path, version: page.version) }
+    if page.isOld {
+      throw lock.hasParticipants ? .oldFileInUse(path: path) : .oldFormat(path: path, version: page.version)
+    }
     guard page.checkpoint == freshCheckpoint else { return }
     try lock.enterGate(.shared, path: path)
     lock.leaveGate()
     guard !mode.isReadOnly, !mutant(.freshCopyTrusted) else { return }
-    try options.conversionSystem.syncDirectory(try resolvedPath(path))
+    do { try options.conversionSystem.syncDirectory(try resolvedPath(path)) } catch .io(_, EACCES, _) {
+      // Another user has converted the file. This one may not read the directory, and could otherwise never write.
+    }
   }
 
   /// Nil if another file has taken the path meanwhile. `old` must have a writer's locks.

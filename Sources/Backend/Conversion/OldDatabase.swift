@@ -50,7 +50,9 @@ package final class OldDatabase {
   init?(path: String, as mode: AccessMode, skipsDamage: Bool = false, waits: Bool = true) throws(DatabaseError) {
     let lock = try Self.openLock(path, access: mode.isReadOnly ? O_RDONLY : O_RDWR)
     do throws(DatabaseError) {
-      guard try lock.lockOldFile(path, as: mode, waits: waits),
+      // Look first, because a conversion may just have ended, and the new file's locks are not to be touched.
+      guard OldMetaPage.first(in: lock.borrowedDescriptor)?.isOld == true,
+        try lock.lockOldFile(path, as: mode, waits: waits),
         let checkpoint = try OldCheckpoint.last(in: lock.borrowedDescriptor, path: path, skipsDamage: skipsDamage)
       else {
         lock.release()
