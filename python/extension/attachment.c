@@ -87,6 +87,12 @@ static int open_path(const char *file, uint32_t flags, Attachment *opened) {
   }
   FileID before = file_id(file);
   int code = open_file(file, flags, opened);
+  /* The conversion of an old file replaces it. Only another open can tell which file it has. */
+  if (code == NT_OK && before.inode != 0 && !file_id_matches(before, file_id(file))) {
+    nt_close(opened->handle);
+    before = file_id(file);
+    code = open_file(file, flags, opened);
+  }
   /* Another file may have taken the name meanwhile. A file that this open has created had no name before. */
   if (code == NT_OK) opened->file = file_id(file);
   if (before.inode != 0 && !file_id_matches(before, opened->file)) opened->file = (FileID){0};

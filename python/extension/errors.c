@@ -126,6 +126,8 @@ bool issue_warning(void) { return !atomic_load_explicit(&has_warned, memory_orde
 
 static void *raise_busy(Environment *env, const Attachment *attempt) {
   const char *file = PyBytes_AsString(env->file);
+  /* The library's message names the remedy. */
+  if (strstr(nt_last_error(), " has an old format")) return raise_code(NT_BUSY);
   if (views_lock_file(file)) return raise_locked_by_view(file);
   if (env->immutable)
     return raise_error("LockError",
