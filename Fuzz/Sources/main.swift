@@ -14,6 +14,7 @@ enum Targets {
     "fuzz-grpc": fuzzGRPC,
     "fuzz-grpc-client": fuzzGRPCClient,
     "fuzz-log": fuzzLog,
+    "fuzz-old-file": fuzzOldFile,
     "fuzz-reads": fuzzReads,
     "fuzz-record": fuzzRecord,
     "fuzz-shm": fuzzSharedMemory,
