@@ -189,18 +189,19 @@ struct FormatTests {
     return bytes + (try digest.value())
   }
 
-  private func record(_ tree: Int, _ key: [UInt8], _ value: [UInt8], valueLength: Int? = nil) -> [UInt8] {
-    var head = [UInt8](repeating: 0, count: SnapshotRecordHeader.size())
-    let made = SnapshotRecordHeader(tree: tree, keyLength: key.count, valueLength: valueLength ?? value.count)
-    head.withUnsafeMutableBytes { made.encode(into: $0) }
-    return head + key + value
-  }
-
   /// Invalid records with valid checksums, which only a forged file has.
-  @Test func backupVerificationRejectsMalformedRecordsEvenIfTheirChecksumsAreValid() throws {
+  @Test(arguments: 1...2 as ClosedRange<UInt32>)
+  func backupVerificationRejectsMalformedRecordsEvenIfTheirChecksumsAreValid(format: UInt32) throws {
+    func record(_ tree: UInt8, _ key: [UInt8], _ value: [UInt8], valueLength: Int? = nil) -> [UInt8] {
+      func bytes(_ number: Int, count: Int) -> [UInt8] { (0..<count).map { UInt8(number >> (8 * $0) & 0xFF) } }
+      let head = [tree] + bytes(key.count, count: format == 1 ? 2 : 4) + bytes(valueLength ?? value.count, count: 4)
+      return head + key + value
+    }
+    let size = record(0, [1], [1]).count
     let directory = try TemporaryDirectory()
     let path = directory.file("forged")
     var header = SnapshotHeader()
+    header.format = format
     header.pageSize = 4096
     header.trees = [.init(name: "a", entries: 2), .init(name: "b", entries: 1)]
     let good = record(0, [1], [1]) + record(0, [2], []) + record(1, [1], [9])
@@ -211,10 +212,8 @@ struct FormatTests {
       "keys out of order": record(0, [2], []) + record(0, [1], []) + record(1, [1], []),
       "a key twice": record(0, [1], []) + record(0, [1], []) + record(1, [1], []),
       "an empty key": record(0, [], []) + record(0, [1], []) + record(1, [1], []),
-      "a key too long":
-        record(0, [UInt8](repeating: 1, count: 20_000), []) + record(0, [2], []) + record(1, [1], []),
-      "a value that goes on beyond the end": good.dropLast(9) + record(1, [1], [9], valueLength: 100),
-      "a value of 4 GiB": good.dropLast(9) + record(1, [1], [9], valueLength: Int(UInt32.max)),
+      "a value that goes on beyond the end": good.dropLast(size) + record(1, [1], [9], valueLength: 100),
+      "a value of 4 GiB": good.dropLast(size) + record(1, [1], [9], valueLength: Int(UInt32.max)),
       "half a head": good + [0, 1],
       "a tree with too many entries": record(0, [1], []) + record(1, [1], []) + record(1, [2], []),
     ]
@@ -222,12 +221,14 @@ struct FormatTests {
       let error = try verify(forge(header, [(raw, 0, 3)]), path)
       #expect(isCorruption(error), "\(what): \(String(describing: error))")
     }
+    let long = record(0, [UInt8](repeating: 1, count: 20_000), []) + good.dropFirst(size)
+    #expect(isCorruption(try verify(forge(header, [(long, 0, 3)]), path)) == (format == 1), "a long key")
     #expect(isCorruption(try verify(forge(header, [(good, 0, 2)]), path)), "records miscounted")
-    #expect(isCorruption(try verify(forge(header, [(good, 9, 3)]), path)), "the first record elsewhere")
+    #expect(isCorruption(try verify(forge(header, [(good, UInt32(size), 3)]), path)), "the first record elsewhere")
     #expect(isCorruption(try verify(forge(header, [(good, 0, 3)], entries: 4), path)), "totals")
     #expect(isCorruption(try verify(forge(header, []), path)), "no records at all")
     // Only the last frame may be short.
-    let split = [(Array(good[..<9]), UInt32(0), UInt32(1)), (Array(good[9...]), UInt32(0), UInt32(2))]
+    let split = [(Array(good[..<size]), UInt32(0), UInt32(1)), (Array(good[size...]), UInt32(0), UInt32(2))]
     #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
   }
 
@@ -240,6 +241,7 @@ struct FormatTests {
       failure { () throws(SnapshotError) in _ = try SnapshotReader(directory.file("none")) }
         == .io(operation: "open", path: directory.file("none"), errno: ENOENT))
     var newer = try small(directory)
+    #expect(newer[8] == 2)
     newer[8] = 3
     #expect(try verify(newer, path) == .unsupportedVersion(found: 3, supported: 2))
   }

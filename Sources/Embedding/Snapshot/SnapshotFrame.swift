@@ -113,8 +113,8 @@ struct SnapshotTrailer: Equatable {
 
 /// The header before each record's key and value.
 struct SnapshotRecordHeader {
-  /// tree u8 · key length u16 (u32 from format 2 on) · value length u32
-  static func size(_ format: UInt32 = SnapshotHeader.firstFormat) -> Int {
+  /// tree u8 · key length u32 (u16 in format 1) · value length u32
+  static func size(_ format: UInt32 = SnapshotHeader.newestFormat) -> Int {
     format == SnapshotHeader.firstFormat ? 7 : 9
   }
   static func keyMax(_ format: UInt32) -> Int {
@@ -125,17 +125,13 @@ struct SnapshotRecordHeader {
   var keyLength: Int
   var valueLength: Int
 
-  func encode(into out: UnsafeMutableRawBufferPointer, _ format: UInt32 = SnapshotHeader.firstFormat) {
+  func encode(into out: UnsafeMutableRawBufferPointer) {
     out[0] = UInt8(truncatingIfNeeded: tree)
-    if format == SnapshotHeader.firstFormat {
-      out.put(UInt16(truncatingIfNeeded: keyLength), 1)
-    } else {
-      out.put(UInt32(truncatingIfNeeded: keyLength), 1)
-    }
-    out.put(UInt32(truncatingIfNeeded: valueLength), Self.size(format) - 4)
+    out.put(UInt32(truncatingIfNeeded: keyLength), 1)
+    out.put(UInt32(truncatingIfNeeded: valueLength), 5)
   }
 
-  init(_ bytes: UnsafeRawBufferPointer, _ format: UInt32 = SnapshotHeader.firstFormat) {
+  init(_ bytes: UnsafeRawBufferPointer, _ format: UInt32 = SnapshotHeader.newestFormat) {
     tree = Int(bytes[0])
     keyLength = format == SnapshotHeader.firstFormat ? Int(bytes.u16(1)) : Int(bytes.u32(1))
     valueLength = Int(bytes.u32(Self.size(format) - 4))

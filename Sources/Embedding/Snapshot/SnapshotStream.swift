@@ -271,13 +271,13 @@ package final class SnapshotStream {
   }
 
   private func appendHead(_ key: UnsafeRawBufferPointer) {
-    let headerSize = SnapshotRecordHeader.size(header.format)
+    let headerSize = SnapshotRecordHeader.size()
     head.append(contentsOf: repeatElement(0, count: headerSize))
     var keyLength = key.count
     if tree == rewrittenTree, let rewrite { keyLength = rewrite.head(key, &head) } else { head.append(contentsOf: key) }
     let valueLength = head.count - headerSize - keyLength + value.count
     let start = SnapshotRecordHeader(tree: tree, keyLength: keyLength, valueLength: valueLength)
-    head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }
+    head.withUnsafeMutableBytes { start.encode(into: $0) }
   }
 
   // MARK: Seeking
