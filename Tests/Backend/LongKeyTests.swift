@@ -103,27 +103,4 @@ struct LongKeyTests {
     let report = try database.check()
     #expect(report.isClean, "\(report.problems)")
   }
-
-  /// Both meta pages change, so that a binary that knows only version 1 cannot mistake an older checkpoint for the
-  /// newest.
-  @Test func theFirstKeyOver1000BytesRaisesTheFileFormatVersionInBothMetaPages() throws {
-    let directory = try TemporaryDirectory()
-    var database = try open(directory, pageSize: 4096)
-    func versions() -> [UInt32] {
-      [0, 4096].map { database.store.base.loadUnaligned(fromByteOffset: $0 + 8, as: UInt32.self) }
-    }
-    let tree = try database.write { batch in
-      let tree = try batch.openTree("t")
-      try batch.put(tree, [UInt8](repeating: 1, count: 1000), [])
-      return tree
-    }
-    try database.checkpoint()
-    #expect(versions() == [1, 1])
-    try database.write { try $0.put(tree, [UInt8](repeating: 1, count: 1001), []) }
-    try database.checkpoint()
-    #expect(versions() == [2, 2])
-    database.close()
-    database = try open(directory, pageSize: 4096)
-    #expect(versions() == [2, 2])
-  }
 }

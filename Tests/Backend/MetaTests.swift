@@ -12,8 +12,8 @@ struct MetaTests {
   private static let impossible: [(String, Int, Int, UInt64)] = [
     ("page size", 12, 4, 1000), ("page size", 12, 4, 0), ("checkpoint", 16, 8, 0), ("checkpoint", 16, 8, .max),
     ("transaction", 24, 8, 0), ("transaction", 24, 8, 1 << 63), ("no room for a transaction", 24, 8, 1 << 62 - 1),
-    ("pages", 32, 8, 0), ("pages", 32, 8, 1), ("pages", 32, 8, 1 << 40), ("pages", 32, 8, .max), ("trees", 48, 4, 49),
-    ("trees", 48, 4, .max >> 32), ("name's length", 128, 1, 0), ("name's length", 128, 1, 32),
+    ("pages", 32, 8, 0), ("pages", 32, 8, 1), ("pages", 32, 8, 1 << 40), ("pages", 32, 8, .max), ("trees", 48, 4, 50),
+    ("trees", 48, 4, .max >> 32), ("name's length", 128, 1, 32),
     ("name", 129, 1, 0xFF), ("root beyond the end", 160, 4, .max >> 32), ("root in the meta pages", 160, 4, 1),
     ("no root but entries", 160, 4, 0), ("level", 164, 4, 24), ("level", 164, 4, .max >> 32),
     ("entries", 168, 8, 1 << 63), ("entries", 168, 8, 1 << 40),
@@ -40,6 +40,17 @@ struct MetaTests {
         Issue.record("\(what) \(value) was taken")
       } catch is DatabaseError {}
     }
+  }
+
+  @Test(arguments: [0, 1, 2, 3, 5] as [UInt32]) func aMetaPageOfAnyOtherVersionIsRejected(version: UInt32) throws {
+    let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 16)
+    defer { page.deallocate() }
+    let meta = Meta(checkpoint: 1, transaction: 1, pages: 16, storeID: 1)
+    meta.encode(into: page, pageSize: 4096)
+    #expect(try UnsafeRawPointer(page).u32(8) == 4 && Meta(decoding: page, fileSize: 1 << 16) == meta)
+    page.setU32(8, version)
+    page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
+    #expect(throws: Meta.Problem.version(version)) { try Meta(decoding: page, fileSize: 1 << 16) }
   }
 
   /// A file of zeros is an interrupted creation. A writable open completes it, and a read-only open changes nothing.

@@ -71,7 +71,7 @@ struct OverlapTests {
     #expect(store.size > size && database.space.layout.firstWide != nil)
     explorer.watch(store) { legal }
     let work = try begin()
-    #expect(work.meta.pages * 512 == size && work.meta.firstWide == nil && work.meta.version == FormatVersion.first)
+    #expect(work.meta.pages * 512 == size && work.meta.firstWide == nil)
     if !outlasts { try finish(work) }
     if ending == .kill { explorer.verify(store.processCrash(), 1, [state], "killed", always: true) }
     if ending == .commit {

@@ -110,9 +110,10 @@ def test_a_file_doubles_and_then_grows_by_huge_pages():
     assert sorted(sizes)[:8] == [MIB // 16, MIB // 8, MIB // 4, MIB // 2, MIB, 2 * MIB, 4 * MIB, 6 * MIB]
 
 
-def layout():
+def is_extended():
+    """The flag of the extra blocks, in word 18."""
     with open("db/data.ntdb-shm", "rb") as shm:
-        return struct.unpack("8xQ", shm.read(16))[0]
+        return struct.unpack("144xQ", shm.read(152))[0] != 0
 
 
 @contextlib.contextmanager
@@ -136,7 +137,7 @@ def test_a_writer_keeps_the_snapshots_of_extra_readers(first_free):
     with needletail.open("db", sync=False) as writer:
         write(0)
         with blocks_taken(1, first_free - 1), needletail.open("db", readonly=True) as one, needletail.open("db", readonly=True) as two:
-            assert layout() == 2
+            assert is_extended()
             snapshots = []
             for generation in range(1, 65):
                 snapshots.append((one, two)[generation % 2].begin())
@@ -146,16 +147,16 @@ def test_a_writer_keeps_the_snapshots_of_extra_readers(first_free):
                 write(generation)
             assert [values(txn) for txn in snapshots] == [{b"%03d" % generation * 20} for generation in range(64)]
     with needletail.open("db", readonly=True):
-        assert layout() == 1
+        assert not is_extended()
 
 
-def test_the_layout_changes_with_the_257th_reader():
+def test_the_shm_file_is_extended_for_the_257th_reader():
     def scenario():
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         readers = [needletail.open("db", readonly=True) for _ in range(256)]
-        assert layout() == 1
+        assert not is_extended()
         readers.append(needletail.open("db", readonly=True))
-        assert layout() == 2
+        assert is_extended()
         assert all(values(reader.begin()) == {b"value"} for reader in readers)
 
     store("db", b"value")

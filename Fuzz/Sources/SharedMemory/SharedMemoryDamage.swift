@@ -15,7 +15,7 @@ enum SharedMemoryDamage {
       (SharedMemory.headerBytes, 10), (SharedMemory.headerBytes + SharedMemory.blockSlots * ReaderTable.stride, 10),
     ]
     // Each descriptor's fields, roots and labels.
-    + [4096, 8192].flatMap { [($0, 6), ($0 + 128, 4), ($0 + 1024, 8)] }
+    + [4096, 8192].flatMap { [($0, 5), ($0 + 128, 4), ($0 + 1024, 8)] }
 
   static func apply(to path: String, isInUse: Bool, _ input: inout Input) {
     let file = open(path, O_RDWR | O_CLOEXEC)

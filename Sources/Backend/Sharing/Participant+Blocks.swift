@@ -1,16 +1,16 @@
-// Finding a block of reader slots, and extending PATH-shm when the 256 blocks of layout 1 are taken.
+// Finding a block of reader slots, and extending PATH-shm when its first 256 blocks are taken.
 //
-// Layout 2 only adds to layout 1, so the participants that have already joined continue. After all have left, the next one
-// starts with layout 1 again.
+// The extension moves nothing, so the participants that have already joined continue. After all have left, the next one
+// starts with the short file again.
 
 import Synchronization
 
 extension Participant {
-  /// The number of blocks to scan. It makes a system call once, when the layout has changed.
+  /// The number of blocks to scan. It makes a system call once, when the file has been extended.
   var blockCount: Int {
     if isExtended.load(ordering: .relaxed) { return SharedMemory.blocks }
-    // Check the file's size too, so that a corrupt layout word cannot lead a scan beyond the end of the file.
-    guard memory[.layout].pointee.load(ordering: .acquiring) == SharedMemory.extendedLayout,
+    // Check the file's size too, so that a corrupt flag cannot lead a scan beyond the end of the file.
+    guard memory[.isExtended].pointee.load(ordering: .acquiring) != 0,
       !(0..<SharedMemory.extendedByteCount).contains(file.lock.fileSize)
     else { return SharedMemory.baseBlocks }
     isExtended.store(true, ordering: .relaxed)
@@ -32,7 +32,7 @@ extension Participant {
       return block
     }
     try file.allocate(SharedMemory.extendedByteCount, of: memory)
-    memory[.layout].pointee.store(SharedMemory.extendedLayout, ordering: .sequentiallyConsistent)
+    memory[.isExtended].pointee.store(1, ordering: .sequentiallyConsistent)
     // The kernel searches all of the file's locks for each attempt, so the blocks that look free come first.
     let extra = SharedMemory.baseBlocks..<SharedMemory.blocks
     guard let block = extra.first(where: { !memory.isMarked(block: $0) && take($0) }) ?? extra.first(where: take) else {

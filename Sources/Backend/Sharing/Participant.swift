@@ -30,7 +30,7 @@ final class Participant: Sendable {
   /// Owned by the page store.
   let databaseLock: FileLock
   let file: SharedFile
-  /// Whether `blockCount` has seen layout 2.
+  /// Whether `blockCount` has seen the extension.
   let isExtended = Atomic(false)
   /// Whether this is a writer that has made its first export.
   let isExporting = Atomic(false)

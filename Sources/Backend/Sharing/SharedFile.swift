@@ -116,10 +116,7 @@ struct SharedFile {
   /// they use a different -shm file.
   func join() throws(DatabaseError) -> SharedMemory? {
     guard let header = try readHeader() else { return nil }
-    guard SharedMemory.knows(layout: header(.layout)) else {
-      throw .unsupportedVersion(
-        found: UInt32(clamping: header(.layout)), supported: UInt32(SharedMemory.extendedLayout))
-    }
+    try SharedMemory.check(layout: header(.layout), path: databasePath)
     return try withDescriptor { (descriptor) throws(DatabaseError) in
       nt_file_size(descriptor) >= SharedMemory.byteCount ? try map(descriptor) : nil
     }
@@ -161,9 +158,10 @@ struct SharedFile {
     return memory
   }
 
-  /// The file was last used for another database, or under another device number. Replaces it, or leaves it for reuse.
+  /// The file was last used for another database, under another device number, or with another layout. Replaces it, or
+  /// leaves it for reuse.
   private mutating func takeOver(_ header: (SharedMemory.Word) -> UInt64, database: stat) throws(DatabaseError) {
-    let isKnown = SharedMemory.knows(layout: header(.layout))
+    let isKnown = SharedMemory.hasKnownHeader(layout: header(.layout))
     // Every participant holds a lock on the file.
     let isReusable = isKnown && !lock.isLocked(1..<1 << 62)
     // Only root and the database's owner replace a reusable file. Another user's file might not be writable for the
@@ -192,7 +190,7 @@ struct SharedFile {
     let file = SharedFile(path: path, lock: lock)
     var database = stat()
     // Device numbers can differ between the mounts of one file system, so only the inode is compared.
-    guard let header = try? file.readHeader(), SharedMemory.knows(layout: header(.layout)),
+    guard let header = try? file.readHeader(), SharedMemory.hasKnownHeader(layout: header(.layout)),
       stat(databasePath, &database) == 0,
       header(.inode) != UInt64(database.st_ino)
     else { return }
@@ -227,7 +225,7 @@ struct SharedFile {
   }
 
   private func map(_ descriptor: Int32) throws(DatabaseError) -> SharedMemory {
-    // Map the length of layout 2, even beyond the file's end, so that extending the file moves no slot.
+    // Map the extended length, even beyond the file's end, so that extending the file moves no slot.
     let count = SharedMemory.extendedByteCount
     guard let address = mmap(nil, count, PROT_READ | PROT_WRITE, MAP_SHARED, descriptor, 0),
       address != MAP_FAILED

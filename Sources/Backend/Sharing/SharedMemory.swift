@@ -5,17 +5,17 @@
 //        0  the words of `Word`
 //      256  bitmap of the blocks in use
 //      512  the writer's process
-//     1024  layout 2: bitmap of the extra blocks in use
+//     1024  bitmap of the extra blocks in use
 //     4096  two descriptors of 4,096 bytes (`Descriptor`)
 //    12288  256 block records of 64 bytes: the reader's process, and the number of slots that it has used
 //    32768  256 blocks of 32 slots of 128 bytes
-//  1081344  layout 2: 3,328 records of extra blocks
-//  1294336  layout 2: 3,328 extra blocks, ending below 8 MiB
+//  1081344  if extended: 3,328 records of extra blocks
+//  1294336  if extended: 3,328 extra blocks, ending below 8 MiB
 //
 // A slot's first word is the pinned transaction, or 0. In the slot's second cache line, the writer reports that
 // transaction and the number of pages that the pin holds back. Extra blocks interleave their slots in pairs, so each of
 // their slots has only one cache line, and its report starts at the third word. `Participant+Blocks` describes the
-// change to layout 2.
+// extension.
 //
 // Any participant can write any word, so every value that is used as an index or a size is checked first.
 
@@ -32,7 +32,8 @@ extension SharedWord {
 
 /// A trivial handle to the mapping. Unchecked Sendable: all access is atomic.
 struct SharedMemory: @unchecked Sendable {
-  /// The raw values are word offsets. `magic` and `layout` keep their places in every layout.
+  /// The raw values are word offsets. `magic` and `layout` keep their places in every layout, and the other words up
+  /// to `replaced` have had theirs in all layouts so far.
   enum Word: Int {
     case magic, layout, storeID, device, inode, nonce, pageSize
     /// The length of the file's allocated prefix (`SharedFile+Space`).
@@ -41,6 +42,8 @@ struct SharedMemory: @unchecked Sendable {
     case current = 16
     /// Nonzero after another file has taken the database's path.
     case replaced
+    /// Nonzero once the file has the extra blocks (`Participant+Blocks`).
+    case isExtended
     /// The status of a read replica (`SharedStatus`). Both are 0 for any other writer.
     case available, confirmedAt
     /// The writer's `HugePages.Setting`.
@@ -62,10 +65,18 @@ struct SharedMemory: @unchecked Sendable {
   }
 
   static var magic: UInt64 { 0x4D48_534C_4445_454E }  // "NEEDLSHM"
-  static var layout: UInt64 { 1 }
-  static var extendedLayout: UInt64 { 2 }
-  static func knows(layout: UInt64) -> Bool { layout == Self.layout || layout == extendedLayout }
-  /// The blocks of layout 1, and those of layout 2.
+  static var layout: UInt64 { 3 }
+  /// Whether a file of this layout has the words up to `replaced`, so that its participants can be notified.
+  static func hasKnownHeader(layout: UInt64) -> Bool { 1...Self.layout ~= layout }
+
+  /// Throws unless this process can join participants that use `layout`. `path` is that of the database.
+  static func check(layout: UInt64, path: String) throws(DatabaseError) {
+    guard layout != Self.layout else { return }
+    if hasKnownHeader(layout: layout) { throw .oldFileInUse(path: path) }
+    throw .unsupportedVersion(found: UInt32(clamping: layout), supported: UInt32(Self.layout))
+  }
+
+  /// The number of blocks before the extension, and after it.
   static var baseBlocks: Int { 256 }
   static var blocks: Int { 3584 }
   static var blockSlots: Int { ReaderTable.piece }
@@ -73,9 +84,9 @@ struct SharedMemory: @unchecked Sendable {
   static var slotsMax: Int { blocks * blockSlots }
   static var headerBytes: Int { 32768 }
   static var blockBytes: Int { blockSlots * ReaderTable.stride }
-  /// The least length of a file in layout 1.
+  /// The least length of the file.
   static var byteCount: Int { headerBytes + baseBlocks * blockBytes }
-  /// The least length of a file in layout 2, and the length of every mapping.
+  /// The least length of an extended file, and the length of every mapping.
   static var extendedByteCount: Int { 8 << 20 }
   private static var extraSlotsOffset: Int { byteCount + 64 * (blocks - baseBlocks) }
 

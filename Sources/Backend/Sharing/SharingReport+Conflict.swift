@@ -8,6 +8,7 @@ extension SharingReport {
     let found: SharingReport?
     do throws(DatabaseError) { found = try SharingReport(path: path) } catch {
       if case .io(_, EACCES, _) = error { return needsAccess }
+      if case .oldFileInUse = error { return "is shared by processes of an earlier release: stop them first" }
       return
         "is in use with another -shm file: that file was deleted, or the database was renamed or has a second hard "
         + "link. Close the database in every process"

@@ -41,10 +41,7 @@ package struct SharingReport {
     guard bytes.count >= SharedMemory.byteCount, memory[.magic].relaxed == SharedMemory.magic else {
       throw .inUse(path: path)
     }
-    guard SharedMemory.knows(layout: memory[.layout].relaxed) else {
-      throw .unsupportedVersion(
-        found: UInt32(clamping: memory[.layout].relaxed), supported: UInt32(SharedMemory.extendedLayout))
-    }
+    try SharedMemory.check(layout: memory[.layout].relaxed, path: path)
     let nonceByte = 1 + memory[.nonce].relaxed % Participant.noncesEnd
     guard database.isLocked(nonceByte..<nonceByte + 1) else { throw .inUse(path: path) }
     writer = database.hasSharedWriter ? Process(memory.writerProcess) : nil

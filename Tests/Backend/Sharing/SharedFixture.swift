@@ -56,9 +56,6 @@ struct SharedFixture {
   var generationAfterKill: UInt8? {
     get throws { try withExtendedLifetime(copy()) { try $0.open { $0.immutable = true }.generation } }
   }
-
-  /// The versions that the two meta pages state.
-  var formats: [UInt8] { get throws { try [bytes[8], bytes[4096 + 8]] } }
 }
 
 extension Database {

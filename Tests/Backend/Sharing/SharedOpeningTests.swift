@@ -1,4 +1,4 @@
-// Which opens of a shared file may coexist, and which format the file has meanwhile.
+// Which opens of a shared file may coexist.
 
 import Glibc
 import Testing
@@ -12,16 +12,6 @@ struct SharedOpeningTests {
   init() throws {
     fixture = try SharedFixture()
     try fixture.open().write(generations: 1...1)
-  }
-
-  /// Releases 0.1.0 and 0.2.0 take the `flock` and nothing else.
-  private func earlierReader() throws -> Database {
-    let database = try FilePageStore.open(fixture.path, as: .sharedReader, DatabaseOptions(), hugePages: .never) {
-      _, lock in (try? lock.takeFlock(.shared)) != nil
-    }
-    var options = DatabaseOptions()
-    options.readOnly = true
-    return try Database(store: database, path: fixture.path, options: options)
   }
 
   @Test func anUnsharedOpenBlocksSharedOpensIfEitherWritesAndCreatesNoSharedMemoryFile() throws {
@@ -47,63 +37,38 @@ struct SharedOpeningTests {
     #expect(try reader.generation == 2)
   }
 
-  @Test func closingTheOnlyMultiProcessWriterRestoresTheSingleProcessFormatVersion() throws {
-    let writer = try fixture.writer()
-    #expect(try fixture.formats == [3, 3])
-    writer.close()
-    #expect(try fixture.formats == [1, 1])
-    try fixture.writer().write { try $0.put($0.openTree("t"), [UInt8](repeating: 1, count: 5000), []) }
-    #expect(try fixture.formats == [2, 2])
-  }
-
-  @Test func onlyWritableOpensConvertAFileBetweenTheSingleAndMultiProcessFormats() throws {
-    for expected: UInt8 in [1, 3] {
+  @Test func readersLeaveTheFileUnchangedAlsoAfterAWritersCrash() throws {
+    for _ in 0..<2 {
       let before = try fixture.bytes
       #expect(try fixture.reader().generation == 1)
       #expect(try fixture.open { $0.readOnly = true }.generation == 1)
       #expect(try fixture.open { $0.immutable = true }.generation == 1)
-      #expect(try fixture.bytes == before && fixture.formats == [expected, expected])
-      try fixture.writer(crashes: true).close()
+      #expect(try fixture.bytes == before)
+      try fixture.writer(crashes: true).write(generations: 2...2)
     }
-    let unshared = try fixture.open()
-    #expect(try fixture.formats == [1, 1] && unshared.generation == 1)
+    #expect(try fixture.open().generation == 1)
   }
 
-  @Test func aMultiProcessWriterCanCommitWhileAReaderOfAnOlderReleaseKeepsItsSnapshot() throws {
-    let reader = try fixture.reader()
-    let earlier = try earlierReader()
-    var writer = try fixture.writer(crashes: true)
-    try writer.write(generations: 2...9)
-    try writer.sync()
-    #expect(try reader.generation == 9)
-    // The reader has released its `flock`, and still excludes unshared writers.
-    writer.close()
+  @Test func aFileIsNoLongerSharedOnceItsLastParticipantHasCrashed() throws {
+    try fixture.writer(crashes: true).close()
+    let reader = try fixture.open { $0.readOnly = true }
+    #expect(reader.mode == .reader)
+    #expect(throws: inUse) { try fixture.writer() }
     reader.close()
-    writer = try fixture.writer()
-    try writer.write(generations: 10...19)
-    writer.close()
-    #expect(try fixture.formats == [3, 3])
-    #expect(try earlier.generation == 1)
-    earlier.close()
-    try fixture.writer().close()
-    #expect(try fixture.formats == [1, 1])
   }
 
-  @Test func aWriterHoldsPagesForOlderReleaseReadersOnlyUntilTheReaderUsesSharedMemory() throws {
+  @Test func aReaderThatOpenedBeforeTheWriterKeepsItsSnapshotAndExcludesUnsharedWriters() throws {
     let reader = try fixture.reader()
-    let writer = try fixture.writer()
-    try writer.write(generations: 2...2)
-    #expect(writer.readersHoldingBack == [] && writer.writer.sharedFormat.heldForEarlierReleases != nil)
-    #expect(try reader.generation == 2)
-    #expect(writer.readersHoldingBack == [] && writer.writer.sharedFormat.heldForEarlierReleases == nil)
+    let (pinned, writer) = (try Pinned(reader), try fixture.writer())
+    for generation in 2...9 as ClosedRange<UInt8> {
+      try writer.write(generations: generation...generation)
+      try writer.sync()
+    }
+    #expect(try pinned.generation == 1 && reader.generation == 9)
     writer.close()
     #expect(throws: inUse) { try fixture.open() }
     #expect(FileLock.isInUse(fixture.path))
-  }
-
-  @Test func aWriterFailsWithInUseWhileAReaderFromAnOlderReleaseHoldsTheFileLock() throws {
-    _ = try withExtendedLifetime(earlierReader()) { #expect(throws: inUse) { try fixture.writer() } }
-    #expect(try fixture.formats == [1, 1])
+    reader.close()
   }
 
   @Test func openHandlesThrowReplacedAfterAnotherFileIsRenamedOverTheDatabase() throws {
@@ -181,9 +146,9 @@ struct SharedOpeningTests {
   @Test func anOpeningWriterDoesNotAdoptACorruptBitmapLayoutFromTheSharedMemoryFile() throws {
     let reader = try fixture.reader()
     let memory = try #require(reader.readers.participant?.memory)
-    (memory.descriptor(of: memory[.current].relaxed).words + 3).relaxed = 1000
+    (memory.descriptor(of: memory[.current].relaxed).words + 2).relaxed = 1000
     #expect(memory.exported.firstWide == 1000)
-    #expect(try fixture.writer().hasFirstFormat)
+    #expect(try fixture.writer().space.layout.firstWide == nil)
   }
 
   @Test func aFileOpenInMultiProcessModeCanBeOpenedThroughASymlinkButNotThroughAHardLink() throws {
@@ -204,9 +169,45 @@ struct SharedOpeningTests {
   @Test func aReaderRejectsAnUnknownSharedMemoryLayout() throws {
     let writer = try fixture.writer()
     writer.readers.participant?.memory[.layout].relaxed = 9
-    #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 2)) { try fixture.reader() }
+    #expect(throws: DatabaseError.unsupportedVersion(found: 9, supported: 3)) { try fixture.reader() }
     writer.close()
     #expect(try fixture.reader().generation == 1)
+  }
+
+  @Test(arguments: 1...2 as ClosedRange<UInt64>) func participantsOfAnOlderLayoutAreNotJoined(layout: UInt64) throws {
+    let older = try fixture.reader()
+    let participant = try #require(older.readers.participant)
+    participant.memory[.layout].relaxed = layout
+    let before = try fixture.bytes
+    let error = DatabaseError.oldFileInUse(path: participant.file.databasePath)
+    #expect(throws: error) { try fixture.reader() }
+    #expect(throws: error) { try fixture.writer() }
+    #expect(throws: error) { try fixture.turnTaker() }
+    #expect(throws: inUse) { try fixture.open() }
+    #expect(SharingReport.conflict(at: fixture.path, DatabaseOptions()).contains("earlier release"))
+    #expect(try fixture.bytes == before && older.generation == 1)
+  }
+
+  @Test(arguments: 1...2 as ClosedRange<UInt64>)
+  func aStaleSharedMemoryFileOfAnOlderLayoutIsRebuiltWithItsPermissions(layout: UInt64) throws {
+    #expect(chmod(fixture.path, 0o640) == 0)
+    try withExtendedLifetime(fixture.reader()) { $0.readers.participant?.memory[.layout].relaxed = layout }
+    #expect(chmod(fixture.path + "-shm", 0o660) == 0)
+    let reader = try fixture.reader()
+    #expect(try reader.generation == 1 && reader.readers.participant?.memory[.layout].relaxed == 3)
+    var status = stat()
+    #expect(stat(fixture.path + "-shm", &status) == 0 && status.st_mode & 0o777 == 0o660)
+  }
+
+  @Test(arguments: [false, true]) func participantsOfAnOlderLayoutLearnThatTheirFileWasReplaced(isShared: Bool) throws {
+    let older = try fixture.reader()
+    let memory = try #require(older.readers.participant?.memory)
+    memory[.layout].relaxed = 1
+    try Database.open(fixture.path + ".next").write(generations: 7...7)
+    #expect(rename(fixture.path + ".next", fixture.path) == 0)
+    #expect(try fixture.open { $0.shared = isShared }.generation == 7)
+    #expect(memory[.replaced].relaxed == 1 && SharedMemory.Word.replaced.rawValue == 17)
+    older.close()
   }
 
   @Test func theSharedMemoryFileGetsItsPermissionsFromTheDatabaseFile() throws {

@@ -5,7 +5,7 @@
 //
 // Not modelled: load reordering. Loads execute in program order, so the model cannot show that an acquire load or an
 // acquire fence is missing, or that clearing a slot must be a release store. A store also reaches all other processes
-// at once. Attaching, shrinking, `firstWide`, format conversion and power loss are left to other tests.
+// at once. Attaching, shrinking, `firstWide` and power loss are left to other tests.
 
 enum SharingModel {
   static let trees = 2

@@ -30,7 +30,7 @@ extension Database {
       #expect(try writers.map { try $0.generation } == [generation, generation, generation])
     }
     for writer in writers { writer.close() }
-    #expect(try fixture.formats == [1, 1] && fixture.open().check().isClean)
+    #expect(try fixture.open().check().isClean)
   }
 
   /// A small tree's root keeps returning to the same few pages.
