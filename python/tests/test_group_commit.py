@@ -53,6 +53,13 @@ for future in [pool.submit(work) for _ in range(16)]:
     future.result()
 assert stored() == 321 and 0 < syncs.value - before <= 160, syncs.value - before
 """,
+    "opening, committing once and closing takes at most seven syncs": """
+env.close()
+before = syncs.value
+with needletail.open("db") as env:
+    increment()
+assert 0 < syncs.value - before <= 7, syncs.value - before
+""",
     "the next writer proceeds during a sync, and a reader does not see the commit": """
 first = held(increment)
 with env.begin(write=True) as txn:

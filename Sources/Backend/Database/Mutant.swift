@@ -104,6 +104,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case newestSnapshotRevealed
   case publishedOvertakesDurable
   case closeNotMarked
+  case handoverAfterMark
   case olderMarkTrusted
   case markKeptAfterExit
   case grownFileNotCovered

@@ -208,7 +208,7 @@ extension Database {
     }
     guard writer.turn.reservations == 0, writer.batchPhase == .closed || mutant(.turnEndsUnderOpenBatch) else { return }
     // A writer that adopted a marked checkpoint would write without clearing the mark. Without a handover it restarts.
-    if writer.latch == nil, !writer.checkpoints.hasMarkedClose {
+    if writer.latch == nil, !writer.checkpoints.hasMarkedClose || mutant(.handoverAfterMark) {
       reclaim(&writer)
       publishStatistics(&writer)
       writer.turn.isListed = Handover(turns.participant).write(

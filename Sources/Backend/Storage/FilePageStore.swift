@@ -40,8 +40,8 @@ final class FilePageStore: PageStore, @unchecked Sendable {
   private let dirtied = Atomic<UInt64>(0)
   var dirtiedBytes: UInt64 { dirtied.load(ordering: .relaxed) }
   /// How often the whole file has been synced, and how often only a meta page.
-  private let syncs = Atomic<UInt64>(0)
-  private let metaSyncs = Atomic<UInt64>(0)
+  let syncs = Atomic<UInt64>(0)
+  let metaSyncs = Atomic<UInt64>(0)
   private let foundNoSpace = Atomic<Bool>(false)
   var rejectsOverwrites: Bool { foundNoSpace.load(ordering: .relaxed) }
   var allowsBackgroundWrites: Bool { true }

@@ -64,6 +64,28 @@ struct CleanCloseTests {
     #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
   }
 
+  /// The second writer joins after the mark, while the first one is still a participant.
+  @Test func aWriterThatJoinsDuringACloseClearsTheMarkBeforeItWrites() throws {
+    let closing = try fixture.turnTaker(crashes: true)
+    try closing.write(generations: 2...2)
+    #expect(closing.saveAtExit() == nil)
+    closing.readers.participant?.admitOthers()
+    let joining = try fixture.turnTaker()
+    let open = try joining.beginWrite()
+    defer { withExtendedLifetime((closing, joining)) { open.abort() } }
+    #expect(open.transaction / Database.transactionsPerOpen == range)
+    #expect(try fixture.copy().rangeOfNextWrite() == range + 1)
+  }
+
+  /// One sync confirms the checkpoint that was found. Clearing the mark, the commit and the new mark take two each.
+  @Test func openingCommittingOnceAndClosingTakesSevenSyncs() throws {
+    let database = try fixture.turnTaker()
+    let store = try #require(database.store as? FilePageStore)
+    try database.update { try $0.put("key", "value", in: $0.tree("t")) }
+    database.close()
+    #expect(store.syncs.load(ordering: .relaxed) + store.metaSyncs.load(ordering: .relaxed) == 7)
+  }
+
   @Test func aWritersAtexitCheckpointCountsAsACleanCloseEvenWhileAReaderHasTheFileOpen() throws {
     let (database, reader) = (try fixture.turnTaker(), try fixture.reader())
     database.backgroundSync?.stop()
