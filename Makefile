@@ -191,7 +191,7 @@ test-python: build-test-lib ## Test the Python wheel, also with py-lmdb's own te
 	$(call test-wheel,.build-test/python/dist,.build-test/python/site) -k '$(KEYWORDS)' \
 	  -m 'not soak and not mixed$(python-tier-$(TEST_TIER))'
 
-test-mixed-python: build-released build-test-lib ## Test Python processes of this release and of the previous one on one database
+test-mixed-python: build-released build-test-lib ## Test that Python processes of this release and of the previous one exclude each other
 	PYTHONPATH=.build-test/python/site $(PYTHON) -m pytest -m mixed python/tests/test_previous_release.py --durations=5
 
 test-shipped-lib: deps-basic lib ## Test the C library as it is shipped, without assertions

@@ -48,37 +48,37 @@ def test_read_only_opens_change_nothing(stored: Path, previous_release: Path, pr
     assert not contents.startswith("0 ")
     with opened(stored, READER) as first, opened(stored, READER) as second:
         assert first.run("digest") == second.run("digest") == contents
-        succeeds(programs / "needletail", "stats", stored)
+        succeeds(programs / "needletail", "check", stored)
         succeeds(previous_release, "check", stored)
         first.run("close")
         second.run("close")
     assert stored.read_bytes() == before
 
 
-def test_old_release_shares_the_file(stored: Path, previous_release: Path) -> None:
-    """Both releases use the same `-shm` file."""
-    during, after = stored.with_name("during"), stored.with_name("after")
+def test_old_release_rejects_the_file(stored: Path, previous_release: Path) -> None:
+    """It reads the `-shm` file's layout while the file is shared, and the file's version afterwards."""
+    def assert_rejected() -> None:
+        before = stored.read_bytes()
+        result = db(previous_release, "backup", stored, stored.with_name("snapshot"))
+        assert result.returncode != 0 and "upgrade Needletail" in result.stdout, result.stdout
+        assert stored.read_bytes() == before
+
     with opened(stored, WRITER) as writer:
         writer.run("fill", "new", 10)
-        assert re.search(rf"^writer +PID {writer.process.pid},", succeeds(previous_release, "readers", stored))
-        succeeds(previous_release, "backup", stored, during)
-        assert restored_digest(previous_release, during) == writer.run("digest")
+        assert_rejected()
         writer.run("fill", "newer", 10)
         contents = writer.run("digest")
         writer.run("close")
-    succeeds(previous_release, "check", stored)
-    succeeds(previous_release, "backup", stored, after)
-    assert restored_digest(previous_release, after) == contents
+    assert_rejected()
+    assert digest(stored) == contents
 
 
-def test_old_release_reads_copies_of_a_shared_file(stored: Path, previous_release: Path, programs: Path) -> None:
-    snapshot, copy = stored.with_name("snapshot"), stored.with_name("copy")
+def test_old_release_restores_a_backup_of_a_shared_file(stored: Path, previous_release: Path, programs: Path) -> None:
+    snapshot = stored.with_name("snapshot")
     with opened(stored, WRITER) as writer:
         writer.run("fill", "new", 10)
         succeeds(programs / "needletail", "backup", stored, snapshot)
-        succeeds(programs / "needletail", "compact", stored, copy)
-        succeeds(previous_release, "check", copy)
-        assert restored_digest(previous_release, snapshot) == digest(copy) == writer.run("digest")
+        assert restored_digest(previous_release, snapshot) == writer.run("digest")
 
 
 def test_db_readers(tmp_path: Path, programs: Path) -> None:
