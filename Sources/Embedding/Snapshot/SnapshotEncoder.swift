@@ -87,14 +87,14 @@ final class SnapshotEncoder {
   /// `value` must stay valid until `copyRecord` has returned true.
   func beginRecord(tree: Int, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
     (self.value, recordOffset) = (value, 0)
-    let headerSize = SnapshotRecordHeader.size(header.format)
+    let headerSize = SnapshotRecordHeader.size()
     head.removeAll(keepingCapacity: true)
     head.append(contentsOf: repeatElement(0, count: headerSize))
     var keyLength = key.count
     if tree == rewrittenTree, let rewrite { keyLength = rewrite.head(key, &head) } else { head.append(contentsOf: key) }
     let valueLength = head.count - headerSize - keyLength + value.count
     let start = SnapshotRecordHeader(tree: tree, keyLength: keyLength, valueLength: valueLength)
-    head.withUnsafeMutableBytes { start.encode(into: $0, header.format) }
+    head.withUnsafeMutableBytes { start.encode(into: $0) }
   }
 
   /// Copies as much of the current record as fits in the frame, which must not be full. True if the record is complete.
