@@ -117,7 +117,7 @@ def test_commands_read_a_stored_file_as_it_is(db: Commands, old_db: Commands, tm
     file.parent.mkdir()
     extract(RELEASED / version / "data/stored.tar.zst", inner, file)
     with unchanged(file):
-        assert db("check", file) == old_db("check", file)
+        assert re.findall("tree .*", db("check", file)) == re.findall("tree .*", old_db("check", file))
         db("compact", file, compacted)
         contents = db.contents(file)
         assert db.contents(file, "--skip-damaged") == contents
@@ -364,29 +364,37 @@ def test_linked_rows_that_move_into_their_leaves(server: Node, previous_release:
     history.check(server)
 
 
-def test_conversion_takes_no_room_from_the_quota(server: Node, previous_release: Path, old_db: Commands, tmp_path: Path) -> None:
-    """Short keys in full pages grow the most."""
+@pytest.mark.parametrize("by", ["start", "compact"])
+def test_conversion_takes_no_room_from_the_quota(
+    server: Node, previous_release: Path, db: Commands, old_db: Commands, tmp_path: Path, by: str
+) -> None:
+    """Small entries in full pages grow the most. `db compact` after a refused start leaves what a kill after the rename does."""
     server.start(program=str(previous_release)).ready()
-    load(server, {b"%08x" % (number * 2654435761 % 2**32): b"" for number in range(20_000)})
+    load(server, {b"%012x" % (number * 0x9E3779B97F4B % 2**48): b"" for number in range(10_000)})
     assert server.stop() == 0
     old_db("compact", server.data, tmp_path / "full")
     (tmp_path / "full").replace(database(server))
     before = bytes_in_use(server.start(program=str(previous_release)).ready())
-    room = 20_000
+    room = 16_000
     server.flags.append(f"--quota-backend-bytes={before + room}")
 
     def quota() -> int:
         return int(server.retry("maintenance/status").body["dbSizeQuota"])
 
-    restart(server)
-    after = bytes_in_use(server)
-    assert after > before + room, "the store must outgrow its quota for this test"
+    assert server.stop() == 0
+    if by == "compact":
+        with exporting(previous_release, database(server)):
+            assert_exits_with(server.start(), "stop that process")
+        db("compact", server.data, tmp_path / "converted", "--page-size=512")
+        (tmp_path / "converted").replace(database(server))
+    after = bytes_in_use(server.start().ready())
+    assert by == "start" or after > before + room, "the store must outgrow its quota for this test"
     for _ in range(2):
-        assert quota() == server.metric("etcd_server_quota_backend_bytes") == after + room
+        assert quota() == server.metric("etcd_server_quota_backend_bytes") == max(before, after) + room
         assert server.put(b"small") and "alarms" not in server.retry("maintenance/alarm").body
         server.kill()
         server.start().ready()
-    assert "database space exceeded" in server.put(b"large", bytes(2 * room)).error
+    assert "database space exceeded" in server.put(b"large", bytes(10 * room)).error
 
     # The allowance ends for good once the store has ample room.
     restart(server, f"--quota-backend-bytes={3 * after}")

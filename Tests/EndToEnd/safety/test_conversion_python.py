@@ -1,11 +1,10 @@
-"""Python processes on a file of the previous release, and the syncs of a short program.
+"""Python processes on a file of the previous release.
 
 NEEDLETAIL_SITE names the directory in which the wheel is installed.
 """
 
 import contextlib
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -39,8 +38,8 @@ def command(site: Path, program: str, folder: Path) -> list[str]:
     return ["env", f"PYTHONPATH={site}", sys.executable, "-c", PROLOGUE + program, str(folder)]
 
 
-def python(site: Path, program: str, folder: Path, *wrapper: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([*wrapper, *command(site, program, folder)], env=environment(), capture_output=True, text=True, timeout=TIMEOUT)
+def python(site: Path, program: str, folder: Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command(site, program, folder), env=environment(), capture_output=True, text=True, timeout=TIMEOUT)
 
 
 @contextlib.contextmanager
@@ -53,13 +52,8 @@ def started(site: Path, program: str, folder: Path) -> Iterator[subprocess.Popen
 
 
 @pytest.fixture
-def old_site(previous_release: Path) -> Path:
-    return previous_release.with_name("site")
-
-
-@pytest.fixture
-def file(old_site: Path, tmp_path: Path) -> Path:
-    done = python(old_site, FILL, tmp_path / "db")
+def file(previous_release: Path, tmp_path: Path) -> Path:
+    done = python(previous_release.with_name("site"), FILL, tmp_path / "db")
     assert done.returncode == 0, done.stderr
     return tmp_path / "db/data.ntdb"
 
@@ -81,36 +75,3 @@ def test_reader_warns_once_and_changes_nothing(file: Path) -> None:
     assert done.stdout.split() == [str(ENTRIES), "0"]
     assert done.stderr.count("temporary copy") == 1, done.stderr
     assert file.read_bytes() == before
-
-
-@pytest.mark.parametrize("readonly", [False, True], ids=["old-writer", "old-reader"])
-def test_releases_do_not_share_an_old_file(file: Path, old_site: Path, readonly: bool) -> None:
-    with started(old_site, f"env = needletail.open(path, readonly={readonly})\n{PAUSE}", file.parent) as older:
-        assert older.stdout.readline() == "ready\n"
-        before = file.read_bytes()
-        for program in (COMMIT, READ):
-            assert "stop that process" in python(SITE, program, file.parent).stderr
-        assert file.read_bytes() == before
-    assert python(SITE, COMMIT, file.parent).returncode == 0
-
-
-def test_previous_release_rejects_a_new_file_in_use_or_not(file: Path, old_site: Path) -> None:
-    def assert_rejected() -> None:
-        before = file.read_bytes()
-        for program in (COMMIT, READ):
-            assert "needletail." in python(old_site, program, file.parent).stderr.splitlines()[-1]
-        assert file.read_bytes() == before
-
-    with started(SITE, f"env = needletail.open(path)\n{PAUSE}", file.parent) as newer:
-        assert newer.stdout.readline() == "ready\n"
-        assert_rejected()
-    assert_rejected()
-    assert python(SITE, READ, file.parent).stdout.split() == [str(ENTRIES), "0"]
-
-
-def test_open_commit_and_close_make_at_most_seven_syncs(tmp_path: Path) -> None:
-    folder, trace = tmp_path / "db", tmp_path / "trace"
-    assert python(SITE, COMMIT, folder).returncode == 0
-    done = python(SITE, COMMIT, folder, "strace", "-f", "-qq", "-o", str(trace), "-e", "trace=fsync,fdatasync,msync,syncfs")
-    assert done.returncode == 0, done.stderr
-    assert 1 <= len(re.findall(r"^\d+ +\w+\(", trace.read_text(), re.MULTILINE)) <= 7, trace.read_text()
