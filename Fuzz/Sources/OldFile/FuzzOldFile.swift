@@ -22,7 +22,7 @@ private struct ReleasedFile {
   ]
 
   private init(_ release: String, _ name: String) {
-    let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/../../.."
+    let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath().deletingLastPathComponent().path + "/../../.."
     let directory = Scratch.directory("released-\(release)-\(name.prefix { $0 != "/" })")
     let arguments = [
       "tar", "--zstd", "-C", directory, "-xf", "\(root)/Tests/Released/\(release)/data/stored.tar.zst", name,

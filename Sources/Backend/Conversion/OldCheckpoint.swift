@@ -142,12 +142,13 @@ struct OldCheckpoint: Equatable {
   private var metaPages: Int { 2 * max(4096, pageSize) / pageSize }
   /// The pages that one bitmap page covers.
   private var groupPages: Int { (pageSize - 32) * 8 }
+  /// The groups of a wide group.
+  private var span: Int { (Int(Int32.max) / pageSize + 2) / (groupPages - 2) + 1 }
 
   /// The bitmap pages of a slot, in group order. A group begins with one for each slot. From `firstWide` on, `span` groups
   /// have all of theirs at the start of the first, and count only if a page follows those.
   private func bitmapPages(slot: Int) -> [PageID] {
-    let span = (Int(Int32.max) / pageSize + 2) / (groupPages - 2) + 1
-    return (0..<(pages + groupPages - 1) / groupPages).compactMap { group in
+    (0..<(pages + groupPages - 1) / groupPages).compactMap { group in
       let isWide = firstWide != 0 && group >= firstWide
       let start = (isWide ? group - (group - firstWide) % span : group) * groupPages
       let id = isWide ? start + slot * span + (group - firstWide) % span : start + (group == 0 ? metaPages : 0) + slot
@@ -156,7 +157,11 @@ struct OldCheckpoint: Equatable {
   }
 
   /// The meta and bitmap pages.
-  var reservedPages: Int { metaPages + 2 * bitmapPages(slot: 0).count }
+  var reservedPages: Int {
+    let groups = bitmapPages(slot: 0).count
+    let wide = firstWide == 0 ? 0 : max(0, groups - firstWide)
+    return metaPages + 2 * (groups - wide + (wide + span - 1) / span * span)
+  }
 
   /// Returns the pages in use.
   func readBitmap(_ descriptor: Int32, path: String) throws(DatabaseError) -> Bitmap {

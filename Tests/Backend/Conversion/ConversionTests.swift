@@ -1,5 +1,6 @@
 // Writers and readers that meet a file of an earlier release.
 
+import CNeedletail
 import Foundation
 import NeedletailThreads
 import TestSupport
@@ -49,6 +50,12 @@ struct ConversionTests {
     #expect(throws: DatabaseError.readOnly) { try reader.write { _ in } }
   }
 
+  /// The figures are those of `db check` of 0.7.0.
+  @Test func theCheckCountsTheBitmapPagesOfAWideGroup() throws {
+    let report = try OldFixture(.wide).old().check()
+    #expect(report.pages == 20480 && report.freePages == 13597)
+  }
+
   @Test func progressGoesFromNothingToAllEntries() throws {
     let (fixture, calls) = (try OldFixture(.deep), Guarded<[[UInt64]]>([]))
     _ = try fixture.open(.writer) {
@@ -79,6 +86,18 @@ struct ConversionTests {
     #expect((after.st_uid, after.st_gid, after.st_mode) == (before.st_uid, before.st_gid, before.st_mode))
     #expect(after.st_ino != before.st_ino && links.names == ["link"] && fixture.directory.names == ["db"])
     #expect(try FileManager.default.destinationOfSymbolicLink(atPath: links.file("link")) == fixture.path)
+  }
+
+  @Test func theNewFileKeepsItsAccessControlList() throws {
+    let (fixture, name) = (try OldFixture(), "system.posix_acl_access")
+    // The owner may write, and only user 1234 may read too.
+    let list: [UInt32] = [2, 0x6_0001, .max, 0x4_0002, 1234, 0x04, .max, 0x4_0010, .max, 0x20, .max]
+    if setxattr(fixture.path, name, list, 4 * list.count, 0) != 0 {
+      try Test.cancel("the file system has no such lists")
+    }
+    #expect(try fixture.open(.writer).conversion != nil)
+    var found = list.map { ~$0 }
+    #expect(getxattr(fixture.path, name, &found, 4 * list.count) == 4 * list.count && found == list)
   }
 
   @Test func anotherHardLinkKeepsTheOldFileAndCausesAWarning() throws {
@@ -299,7 +318,10 @@ struct ConversionTests {
     #expect(try parents.digest() == OldFile.small.digest)
     try FileManager.default.removeItem(atPath: fixture.path)
     let child = unsafeBitCast(dlsym(nil, "fork"), to: (@convention(c) () -> pid_t).self)()
-    if child == 0 { _exit((try? parents.reopen().digest()) == OldFile.small.digest ? 0 : 1) }
+    if child == 0 {
+      alarm(300)
+      _exit((try? parents.reopen().digest()) == OldFile.small.digest ? 0 : 1)
+    }
     var status: Int32 = -1
     waitpid(child, &status, 0)
     #expect(try status == 0 && parents.digest() == OldFile.small.digest)
