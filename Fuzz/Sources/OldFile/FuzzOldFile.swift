@@ -1,8 +1,8 @@
-// A file that an earlier release stored, with changed pages and right checksums. The old reader must give entries in order
-// or a typed error, and the conversion of a file that it accepts must be intact and have the same entries.
+// A file that an earlier release stored, with changed pages and right checksums. The old reader must give entries in
+// order or a typed error, and the conversion of a file that it accepts must be intact and have the same entries.
 
 import CNeedletail
-import Foundation
+import Glibc
 
 @testable import NeedletailBackend
 
@@ -22,19 +22,27 @@ private struct ReleasedFile {
   ]
 
   private init(_ release: String, _ name: String) {
-    let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath().deletingLastPathComponent().path + "/../../.."
+    let source = realpath(#filePath, nil).map { String(cString: $0) } ?? ""
+    let root = source.split(separator: "/").dropLast(4).joined(separator: "/")
     let directory = Scratch.directory("released-\(release)-\(name.prefix { $0 != "/" })")
-    let arguments = [
-      "tar", "--zstd", "-C", directory, "-xf", "\(root)/Tests/Released/\(release)/data/stored.tar.zst", name,
-    ]
-    try? Process.run(URL(fileURLWithPath: "/usr/bin/env"), arguments: arguments).waitUntilExit()
+    let archive = "/\(root)/Tests/Released/\(release)/data/stored.tar.zst"
+    let arguments = ["tar", "--zstd", "-C", directory, "-xf", archive, name].map { (word: String) in strdup(word) }
+    var (child, status): (pid_t, Int32) = (0, -1)
+    if posix_spawnp(&child, "tar", nil, nil, arguments + [nil], environ) == 0 {
+      // libFuzzer's timer interrupts the wait.
+      while waitpid(child, &status, 0) < 0, errno == EINTR {}
+    }
     path = "\(directory)/\(name)"
-    guard let data = FileManager.default.contents(atPath: path) else { fatalError("cannot run \(arguments)") }
+    guard status == 0, let file = try? FileLock.open(path, access: O_RDONLY) else {
+      fatalError("cannot unpack \(archive)")
+    }
+    let data = file.read(count: file.fileSize)
+    file.release()
     func u32(_ offset: Int) -> Int {
       data.withUnsafeBytes { Int($0.loadUnaligned(fromByteOffset: offset, as: UInt32.self)) }
     }
     let pageSize = u32(12)
-    (bytes, self.pageSize, metas) = ([UInt8](data), pageSize, [0, max(4096, pageSize)])
+    (bytes, self.pageSize, metas) = (data, pageSize, [0, max(4096, pageSize)])
     pages = stride(from: 2 * max(4096, pageSize), to: data.count, by: pageSize).filter { u32($0 + 4) * pageSize == $0 }
   }
 

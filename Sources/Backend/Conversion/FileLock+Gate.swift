@@ -1,7 +1,8 @@
 // The gate: a byte lock that tells a conversion from the other holders of a file's locks. An open waits for the gate
 // however long it takes, and fails at any other lock.
 //
-// A converting writer holds it exclusively, on the old file and on the new one. A reader holds it shared while it copies.
+// A converting writer holds it exclusively, on the old file and on the new one. A reader holds it shared while it
+// copies.
 
 import Glibc
 

@@ -9,7 +9,7 @@
 //     16  u64  checkpoint number        24  u64  transaction           32  u64  pages in the file
 //     40  u64  store id                 48  u32  number of trees       52  u32  checksum of the bitmap, 0: none
 //     64  8 × u64  user words
-//    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 live entries · 16 reserved }
+//    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 entries · 16 unused }
 //   3264  u32  first wide group, 0: none
 //   4092  u32  crc32c of bytes 0..<4092
 
@@ -91,8 +91,8 @@ struct OldCheckpoint: Equatable {
   private let bitmapChecksum: UInt32
   private let firstWide: Int
 
-  /// Returns the valid meta page with the higher checkpoint number, or nil unless the file has version 1 to 3. An intact
-  /// page with impossible contents is an error, because no crash causes that, and it may be the newer one.
+  /// Returns the valid meta page with the higher checkpoint number, or nil unless the file has version 1 to 3. An
+  /// intact page with impossible contents is an error, because no crash causes that, and it may be the newer one.
   static func last(in descriptor: Int32, path: String, skipsDamage: Bool = false) throws(DatabaseError) -> Self? {
     guard let first = OldMetaPage.first(in: descriptor), first.isOld else { return nil }
     var found: [Self] = []
@@ -145,8 +145,8 @@ struct OldCheckpoint: Equatable {
   /// The groups of a wide group.
   private var span: Int { (Int(Int32.max) / pageSize + 2) / (groupPages - 2) + 1 }
 
-  /// The bitmap pages of a slot, in group order. A group begins with one for each slot. From `firstWide` on, `span` groups
-  /// have all of theirs at the start of the first, and count only if a page follows those.
+  /// The bitmap pages of a slot, in group order. A group begins with one for each slot. From `firstWide` on, `span`
+  /// groups have all of theirs at the start of the first, and count only if a page follows those.
   private func bitmapPages(slot: Int) -> [PageID] {
     (0..<(pages + groupPages - 1) / groupPages).compactMap { group in
       let isWide = firstWide != 0 && group >= firstWide

@@ -37,8 +37,8 @@ package final class OldDatabase {
 
   /// Nil unless `path` names a file of version 1 to 3. Waits for a conversion of the file, and then returns nil.
   ///
-  /// With `skipsDamage`, only one valid meta page is needed, and `forEach` skips what is damaged. Throws `oldFileInUse`,
-  /// `noValidMeta`, `corrupt` or `io`.
+  /// With `skipsDamage`, only one valid meta page is needed, and `forEach` skips what is damaged. Throws
+  /// `oldFileInUse`, `noValidMeta`, `corrupt` or `io`.
   package convenience init?(path: String, skipsDamage: Bool = false) throws(DatabaseError) {
     guard Self.version(ofFileAt: path) != nil else { return nil }
     try self.init(path: path, as: .reader, skipsDamage: skipsDamage)
@@ -126,8 +126,8 @@ package final class OldDatabase {
     return report
   }
 
-  /// If the other meta page is corrupt, it may have been the newer one, and this checkpoint's pages may have been reused.
-  /// Only a full check tells that from a torn write.
+  /// If the other meta page is corrupt, it may have been the newer one, and this checkpoint's pages may have been
+  /// reused. Only a full check tells that from a torn write.
   func verifyIfFallback() throws(DatabaseError) {
     guard !checkpoint.otherMetaPage(lock.borrowedDescriptor).isIntact, let problem = check().problems.first else {
       return

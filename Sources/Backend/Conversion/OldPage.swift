@@ -3,12 +3,12 @@
 //   header   22 bytes as in every version · u16 prefix length · u32 upper: the first record or tail · u32 garbage
 //   leaf     header · heads u64[n] · slots u16[n] · prefix · free space · records
 //   record   u16 rest length · u16 value length · tail · value
-//   branch   header · samples u64[n/16] · pad to 64 · heads u64[n] · children u32[n+1] · counts[n+1] · slots u16[n]
-//            · prefix · free space · {u16 rest length · tail}
+//   branch   header · samples u64[n/16] · pad to 64 · heads u64[n] · children u32[n+1] · counts[n+1]
+//            · slots u16[n] · prefix · free space · {u16 rest length · tail}
 //
-// A key is the prefix and its rest. The head has the first 8 bytes of the rest, as a big-endian number, and the tail has
-// the others. A branch's slot below 32 is the length of a rest without a tail. A value length with the high bit set means
-// a reference to a run: u32 first page · u32 crc32c of the value · u64 length.
+// A key is the prefix and its rest. The head has the first 8 bytes of the rest, as a big-endian number, and the tail
+// has the others. A branch's slot below 32 is the length of a rest without a tail. A value length with the high bit set
+// means a reference to a run: u32 first page · u32 crc32c of the value · u64 length.
 
 import Glibc
 

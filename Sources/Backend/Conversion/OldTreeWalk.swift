@@ -1,7 +1,7 @@
 // Visits the entries of a file of versions 1 to 3 in key order, and verifies each page before it uses any of it.
 //
-// Levels decrease and no page is accepted twice, so a walk ends on any file. Its memory is three pages for each level, a
-// bit for each page of the file, and the longest value.
+// Levels decrease and no page is accepted twice, so a walk ends on any file. Its memory is three pages for each level,
+// a bit for each page of the file, and the longest value.
 
 import CNeedletail
 import Glibc
@@ -179,8 +179,8 @@ final class OldTreeWalk<Failure: Error> {
 
   // MARK: Reading ahead
 
-  /// Requests child `i` and those that follow it in the file too, and returns their number. The pages of an aged tree are
-  /// scattered, so the kernel cannot guess them.
+  /// Requests child `i` and those that follow it in the file too, and returns their number. The pages of an aged tree
+  /// are scattered, so the kernel cannot guess them.
   private func request(childOf branch: OldPage, _ i: Int) -> Int {
     var count = 1
     while i + count <= branch.count, count * pageSize < 128 << 10,

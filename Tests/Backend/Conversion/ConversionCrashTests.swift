@@ -11,7 +11,8 @@ struct ConversionCrashTests {
   /// A directory's files.
   private typealias Image = [String: Data]
 
-  /// A file's contents are durable when it has been synced. A rename may be at any time, and is after a directory's sync.
+  /// A file's contents are durable when it has been synced. A rename may be at any time, and is after a directory's
+  /// sync.
   private struct Disk {
     var syncedCopy = Data()
     var isRenamed = false
