@@ -117,7 +117,7 @@ def test_commands_read_a_stored_file_as_it_is(db: Commands, old_db: Commands, tm
     file.parent.mkdir()
     extract(RELEASED / version / "data/stored.tar.zst", inner, file)
     with unchanged(file):
-        assert re.findall("tree .*", db("check", file)) == re.findall("tree .*", old_db("check", file))
+        assert db("check", file) == old_db("check", file)
         db("compact", file, compacted)
         contents = db.contents(file)
         assert db.contents(file, "--skip-damaged") == contents
