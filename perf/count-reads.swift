@@ -118,7 +118,7 @@ func main(_ name: Substring, groupSize: Int?, records: Int) throws {
       }
     }
   }
-  // The first passes store hints.
+  // The first passes verify the pages.
   for _ in 0..<2 { _ = try run() }
   let start_ns = mark()
   let found = try run()

@@ -66,8 +66,6 @@ struct AllocationTests {
 
   private func open(_ path: String, pageSize: Int = 4096, spills: Bool = false) throws -> Database {
     var options = options(pageSize: pageSize, spills: spills)
-    // Their table is optional, so its failure is no error.
-    options.usesRecordHints = false
     options.savesAtClose = false
     return try Database.open(path, options)
   }

@@ -1,42 +1,17 @@
 // Compares the fast paths of gets, seeks and steps with the checked ones and with a dictionary.
 
 import CDescent
-import Glibc
 import Synchronization
 import Testing
 
 @testable import NeedletailBackend
 
-/// A region of memory between two that fault.
-private final class GuardedMemory {
-  private static let margin = 1 << 20
-  let bytes: UnsafeMutableRawBufferPointer
-
-  init(count: Int) throws {
-    let start = try #require(mmap(nil, count + 2 * Self.margin, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0))
-    try #require(mprotect(start + Self.margin, count, PROT_READ | PROT_WRITE) == 0)
-    bytes = .init(start: start + Self.margin, count: count)
-  }
-
-  deinit { munmap(bytes.baseAddress.map { $0 - Self.margin }, bytes.count + 2 * Self.margin) }
-
-  func place(_ source: [UInt8], atEnd: Bool) -> UnsafeRawBufferPointer {
-    let place = UnsafeMutableRawBufferPointer(rebasing: atEnd ? bytes.suffix(source.count) : bytes.prefix(source.count))
-    place.copyBytes(from: source)
-    return UnsafeRawBufferPointer(place)
-  }
-}
-
 struct FastPathTests {
   private static let pageSizes = [PageGeometry.pageSizeMin, 4096, PageGeometry.pageSizeMax]
 
-  /// Counts the wrong results of single and batched gets. `disturb` runs before each kind, because gets repair hints.
-  private func wrongGets(
-    _ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTree.Entries, disturb: () throws -> Void = {}
-  ) throws -> Int {
-    try disturb()
+  /// Counts the wrong results of single and batched gets.
+  private func wrongGets(_ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTree.Entries) throws -> Int {
     var wrong = try zip(probes, view.values(probes)).count { entries[$0] != $1 }
-    try disturb()
     for probe in probes {
       try probe.withUnsafeBytes { key in
         let (fast, checked, exists) = (try view.get(key), try view.getChecked(key), try view.contains(key))
@@ -47,24 +22,36 @@ struct FastPathTests {
     return wrong
   }
 
-  @Test(arguments: pageSizes, seeds(3)) func getsReturnTheStoredValuesWhenTheCachedKeyLocationsAreRandomlyCorrupted(
-    pageSize: Int, seed: UInt64
-  ) throws {
-    let tied = try TiedTree(pageSize: pageSize, seed: seed)
+  /// Counts the seeks that end elsewhere than the checked path's or the model's, or whose next steps do.
+  private func wrongSeeks(_ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTree.Entries, seed: UInt64) throws
+    -> Int
+  {
+    let sorted = entries.keys.sorted(by: lexicographic)
     var random = SeededGenerator(seed)
-    try tied.database.withSnapshot { snapshot in
-      let view = snapshot.tree(tied.tree)
-      #expect(try wrongGets(view, tied.probes, tied.entries) == 0)
-      #expect(view.root.level > 0 && view.hintWords.count { $0 != 0 } > tied.entries.count / 2)
-      for _ in 0..<3 {
-        let wrong = try wrongGets(view, tied.probes, tied.entries) { view.scrambleHints(&random) }
-        #expect(wrong == 0)
+    return try probes.shuffled(using: &random).prefix(500).count { probe in
+      guard 1...view.source.keyMax ~= probe.count else { return false }
+      var (index, direction) = (Int(try view.rank(probe)), random.pick([-1, 1]))
+      var fast = view.cursor()
+      var checked = view.cursor()
+      try probe.withUnsafeBytes { _ = (try fast.seek($0), try checked.seekChecked($0)) }
+      // Some runs of steps cross leaves, which needs the right path through the branches.
+      for step in 0..<random.pick([4, 4, 4, 60]) {
+        guard sorted.indices.contains(index) else { return fast.isValid || checked.isValid }
+        guard fast.isValid, fast.position.page == checked.position.page, try Array(fast.key) == sorted[index]
+        else { return true }
+        if step == 1 { direction = -direction }
+        _ = (try fast.step(direction), try checked.step(direction))
+        index += direction
       }
+      return false
     }
   }
 
   @Test(arguments: pageSizes, seeds(3))
-  func oldAndNewSnapshotsReadTheirOwnValuesAlthoughTheyShareOneKeyLocationCache(pageSize: Int, seed: UInt64) throws {
+  func oldAndNewSnapshotsGetAndSeekTheirOwnEntriesBesideAWriter(pageSize: Int, seed: UInt64) throws {
+    @Sendable func wrongReads(_ view: TreeView, _ probes: [[UInt8]], _ entries: TiedTree.Entries) throws -> Int {
+      try wrongGets(view, probes, entries) + wrongSeeks(view, probes, entries, seed: seed)
+    }
     var tied = try TiedTree(pageSize: pageSize, seed: seed)
     let (database, tree, probes, old) = (tied.database, tied.tree, tied.probes, tied.entries)
     try database.withSnapshot { snapshot in
@@ -73,7 +60,7 @@ struct FastPathTests {
       nonisolated(unsafe) let other = handle.pin().tree(tree)
       let rounds = Atomic(0)
       let reader = TestThread {
-        for _ in 0..<4 where (try? wrongGets(other, probes, old)) == 0 { rounds.add(1, ordering: .relaxed) }
+        for _ in 0..<4 where (try? wrongReads(other, probes, old)) == 0 { rounds.add(1, ordering: .relaxed) }
       }
       defer {
         reader.join()
@@ -82,8 +69,8 @@ struct FastPathTests {
       }
       for _ in 0..<4 {
         try tied.edit(300)
-        #expect(try database.withSnapshot { try wrongGets($0.tree(tree), probes, tied.entries) } == 0)
-        #expect(try wrongGets(view, probes, old) == 0)
+        #expect(try database.withSnapshot { try wrongReads($0.tree(tree), probes, tied.entries) } == 0)
+        #expect(try wrongReads(view, probes, old) == 0)
       }
     }
   }
@@ -97,27 +84,31 @@ struct FastPathTests {
     let memory = try GuardedMemory(count: 1 << 16)
     try tied.database.withSnapshot { snapshot in
       let view = snapshot.tree(tied.tree)
-      var pages = view.pages(gets: 1 << 20)
+      try #require(view.root.level > 0)
       var path = [nt_path_step](repeating: nt_path_step(page: view.prefix, index: 0), count: depthLimit)
       var wrong = 0
-      for descent in [nt_scalar_descent, nt_best_descent().pointee] {
-        view.hintWords.update(repeating: 0)
+      try withUnsafePointer(to: view.pages) { tree in
         for atEnd in [false, true] {
           for probe in tied.probes where 1...view.source.keyMax ~= probe.count {
             let key = memory.place(probe, atEnd: atEnd)
-            let span = nt_span(start: key.baseAddress, count: key.count)
-            var batch = span
-            descent.get_many(&pages, &batch, 1)
-            for result in [batch, descent.get(&pages, span)] {
+            var batch = nt_span(key)
+            _ = tree.get(&batch, count: 1)
+            for result in [batch, tree.get(nt_span(key), nil) {}] {
               let value = try view.finish(result, key).map([UInt8].init)
               if result.count == NT_UNUSUAL || value != tied.entries[probe] { wrong += 1 }
             }
             guard probe.starts(with: UnsafeRawBufferPointer(start: view.prefix, count: view.prefixLength)) else {
               continue
             }
-            for options in [0, NT_HINTS_FOR_ABSENT, NT_HINTS_FOR_ABSENT | NT_HINTS_FOR_SAMPLE] {
-              let isDone = descent.seek(&pages, span, &path, options) & NT_SEEK_DONE != 0
-              if try !isDone || rank(path[...Int(pages.level)]) != view.rank(key) { wrong += 1 }
+            let ((leaf, place), rank) = (tree.locate(nt_span(key), &path), Int(try view.rank(key)))
+            if place.index < 0 || entries(before: path, view) + place.index != rank { wrong += 1 }
+            for descent in [nt_scalar_descent, nt_best_descent().pointee] {
+              batch = nt_span(key)
+              descent.find_leaves(tree, &batch, 1)
+              for found in [batch, descent.find_leaf(tree, nt_span(key), &path)] {
+                if found.start != leaf.page || LeafSummary(bits: found.count).count != leaf.count { wrong += 1 }
+              }
+              if entries(before: path, view) + place.index != rank { wrong += 1 }
             }
           }
         }
@@ -126,10 +117,8 @@ struct FastPathTests {
     }
   }
 
-  private func rank(_ path: ArraySlice<nt_path_step>) -> UInt64 {
-    path.reduce(0) {
-      $0 + (PageHeader($1.page).level > 0 ? BranchPage($1.page).liveCount(before: $1.index) : UInt64($1.index))
-    }
+  private func entries(before path: [nt_path_step], _ view: TreeView) -> Int {
+    path.prefix(Int(view.root.level)).reduce(0) { $0 + Int(BranchPage($1.page).liveCount(before: $1.index)) }
   }
 
   @Test(arguments: pageSizes, seeds(3)) func optimizedAndValidatingCursorsBothReturnEntriesInKeyOrderAfterSeeksAndSteps(
@@ -173,11 +162,7 @@ struct FastPathTests {
     let source = PageSource(
       base: try #require(memory.bytes.baseAddress), shift: 9, pageSize: 512, limit: last + 1, verified: nil,
       scratch: nil)
-    let hints = try #require(RecordHints(fileSize: 1 << 16))
-    defer { hints.free() }
-    let meter = MissMeter(nil)
-    defer { meter.free() }
-    let fingers = Fingers(meter, seekHints: hints)
+    let fingers = Fingers()
     defer { fingers.free() }
     var random = SeededGenerator(seed)
     var answers = 0
@@ -190,9 +175,8 @@ struct FastPathTests {
         page.setU16(20 + 2 * random.below(246), [random.below(50), 512 - random.below(50), 0x8000][random.below(3)])
       }
       let view = TreeView(
-        source: source, root: TreeRoot(page: last, level: Int32(level), live: 400), hints: hints,
+        source: source, root: TreeRoot(page: last, level: Int32(level), live: 400),
         finger: fingers.finger(of: TreeID(0), packedID: 0))
-      view.scrambleHints(&random)
       answers += keys.count { (try? view.value($0)?.count ?? 0) != nil }
       _ = try? view.values(keys)
       var cursor = view.cursor()

@@ -74,6 +74,41 @@ struct FillTests {
     }
   }
 
+  enum SortedLoad: CaseIterable {
+    case appends, puts, smallBatches, threeStreams, fourStreams
+  }
+
+  /// The last leaf has a short prefix, and those that it leaves behind have long ones.
+  @Test(arguments: SortedLoad.allCases) func sortedPathsFillTheirLeaves(load: SortedLoad) throws {
+    let paths = (0..<12_000).map {
+      Array(
+        "/\($0 / 3000)/home/someone/projects/service/vendor/modules/\(100 + $0 / 600)/sources/generated/\(10_000 + $0).txt"
+          .utf8)
+    }
+    func statistics(_ keys: [[UInt8]], batch size: Int, appends: Bool = false) throws -> TreeStatistics {
+      let directory = try TemporaryDirectory()
+      let database = try Self.open(directory)
+      defer { database.close() }
+      let (tree, value) = (try database.write { try $0.openTree("t") }, [UInt8](repeating: 1, count: 16))
+      for start in stride(from: 0, to: keys.count, by: size) {
+        try database.write { batch in
+          for key in keys[start...].prefix(size) { try (appends ? batch.append : batch.put)(tree, key, value) }
+        }
+      }
+      try database.expectSound()
+      return try database.treeStatistics()[0]
+    }
+    var random = SeededGenerator(1)
+    // The streams take turns. Four meet between directories, and three inside them.
+    let streams = load == .threeStreams ? 3 : load == .fourStreams ? 4 : 1
+    let keys = paths.indices.map { paths[$0 % streams * paths.count / streams + $0 / streams] }
+    let sorted = try statistics(keys, batch: load == .smallBatches ? 7 : 5000, appends: load == .appends)
+    let shuffled = try statistics(paths.shuffled(using: &random), batch: 5000)
+    let fill = Double(sorted.leafBytes) / Double(sorted.leafPages * 4096)
+    #expect(sorted.entries == paths.count && fill >= 0.9, "\(fill)")
+    #expect(sorted.pages <= shuffled.pages)
+  }
+
   @Test func appendingToATreeRejectsAKeyThatIsNotGreaterThanItsLastKey() throws {
     let directory = try TemporaryDirectory()
     let database = try Self.open(directory, pageSize: 512)

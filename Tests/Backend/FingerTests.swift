@@ -100,7 +100,7 @@ struct FingerTests {
     #expect(old.usesFinger)
     reader.unpin()
     try database.write { try $0.put(TreeID(0), Self.keys[7], [1]) }
-    old.finger?.pointee.position.root = try database.withSnapshot { $0.tree(TreeID(0)).root.page }
+    old.finger?.pointee.root = try database.withSnapshot { $0.tree(TreeID(0)).root.page }
     #expect(try reader.pin().tree(TreeID(0)).value(Self.keys[7]) == [1])
   }
 
@@ -125,20 +125,26 @@ struct FingerTests {
     }
   }
 
-  @Test(arguments: [512, 4096]) func getsInKeyOrderStoreTheHintsThatDescentsWould(pageSize: Int) throws {
+  /// The groups' keys differ only in the middle, so that their leaves differ only in their prefixes.
+  @Test(arguments: [Call.get, .batch, .newCursor])
+  private func aKeyOfAnotherLeafIsFoundAfterKeysInOrder(call: Call) throws {
+    let keys = (0..<640).map { Array("\($0 / 64)-shared-by-some-".utf8) + [UInt8($0 % 64)] }
+    let entries = Dictionary(uniqueKeysWithValues: keys.map { ($0, $0 + [UInt8](repeating: 0, count: 300)) })
     let directory = try TemporaryDirectory()
-    try load(directory, pageSize: pageSize).withSnapshot { (snapshot) throws in
+    let database = try Database.open(directory.file("db"))
+    try database.write { for key in keys { try $0.put($0.openTree("t"), key, entries[key] ?? []) } }
+    try database.withSnapshot { (snapshot) throws in
       let view = snapshot.tree(TreeID(0))
-      _ = view.hintWords
-      for key in Self.keys { _ = try view.value(key) }
-      let learned = Array(view.hintWords)
-      for i in Self.keys.indices { _ = try view.value(Self.keys[i * 1499 % 4000]) }
-      #expect(learned.count { $0 != 0 } > 3800)
-      #expect(zip(learned, view.hintWords).count { $0 != $1 } < 120)
+      // The expected entry under another prefix, and keys beyond either end of the leaf under the same prefix.
+      for other in [keys[64 + 31], keys[320 + 63], keys[320]] {
+        for _ in 0..<4 { #expect(try wrongResults(.get, Array(keys[300...320 + 30]), view, entries) == 0) }
+        #expect(view.usesFinger)
+        #expect(try wrongResults(call, [other], view, entries) == 0)
+      }
     }
   }
 }
 
 extension TreeView {
-  fileprivate var usesFinger: Bool { finger?.pointee.position.wait ?? 0 < 0 }
+  fileprivate var usesFinger: Bool { finger?.isInUse == true }
 }

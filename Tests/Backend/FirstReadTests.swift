@@ -17,15 +17,16 @@ struct FirstReadTests {
 
   @Test(arguments: 0..<3) func theFastDescentVerifiesEachPageWhereItMeetsIt(call: Int) throws {
     try patient.open().withSnapshot { snapshot in
-      let (view, descent) = (snapshot.tree(TreeID(0)), nt_best_descent().pointee)
-      var pages = view.pages(gets: 0)
+      let view = snapshot.tree(TreeID(0))
       var path = [nt_path_step](repeating: nt_path_step(page: view.prefix, index: 0), count: depthLimit)
-      let fallbacks = keys.count { key in
-        key.withUnsafeBytes { key in
-          var span = nt_span(start: key.baseAddress, count: key.count)
-          if call == 0 { return descent.seek(&pages, span, &path, 0) & NT_SEEK_DONE == 0 }
-          if call == 1 { span = descent.get(&pages, span) } else { descent.get_many(&pages, &span, 1) }
-          return span.count == NT_UNUSUAL
+      let fallbacks = withUnsafePointer(to: view.pages) { tree in
+        keys.count { key in
+          key.withUnsafeBytes { key in
+            var span = nt_span(key)
+            if call == 0 { return tree.locate(span, &path).place.index < 0 }
+            if call == 1 { span = tree.get(span, nil) {} } else { _ = tree.get(&span, count: 1) }
+            return span.count == NT_UNUSUAL
+          }
         }
       }
       #expect(fallbacks == 0)
@@ -96,10 +97,8 @@ struct FirstReadTests {
 
   @Test func aForgedLeafThatAReaderHasAcceptedIsStillRejectedByEverythingElse() throws {
     let id = try #require(patient.find(.leaf).first { LeafPage(patient.page($0)).count >= 4 })
-    var key = [UInt8](repeating: 0, count: 512)
-    let length = LeafPage(patient.page(id)).copyKey(0, to: &key)
-    key.removeLast(512 - length)
-    patient.edit(id) { $0.setU64(headerSize + 8 * 2, .max) }
+    let key = LeafPage(patient.page(id)).key(0)
+    patient.raiseKey(2, ofLeaf: id)
     let (database, tree) = (try patient.open(), TreeID(0))
     #expect(try database.read { try $0.tree("t").contains(key) })
 

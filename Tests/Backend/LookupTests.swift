@@ -140,7 +140,6 @@ struct LookupTests {
       // Among unverified keys out of order, a finger can find one that a search misses. So it only must not trap there.
       for key in keys { _ = try? snapshot.tree(tree).value(key) }
       let view = (options.verifiesReads ? snapshot : snapshot.concurrent).tree(tree)
-      view.hintWords.update(repeating: 0)
       for start in stride(from: 0, to: keys.count, by: 16) {
         let some = Array(keys[start..<start + 16])
         let alone = Result { try some.map { try view.value($0) } }

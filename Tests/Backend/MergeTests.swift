@@ -192,10 +192,10 @@ struct MergeTests {
       let tree = try batch.openTree("t")
       // Ascending puts leave 13 of these entries in each leaf.
       let leaves = stride(from: 0, to: 78, by: 13).map { (first: UInt8) in [UInt8](first..<first + 13) }
-      for key in leaves.joined() { try batch.put(tree, [key], [UInt8](repeating: 1, count: 20)) }
+      for key in leaves.joined() { try batch.put(tree, [key], [UInt8](repeating: 1, count: 24)) }
       // Two leaves keep one entry each. The leaf between them keeps two large ones, and so is not underfull.
       for key in leaves[1][1...] + leaves[3][1...] + leaves[2][7...] { #expect(try batch.delete(tree, [key])) }
-      for key in leaves[2][..<2] { try batch.put(tree, [key], [UInt8](repeating: 1, count: 80)) }
+      for key in leaves[2][..<2] { try batch.put(tree, [key], [UInt8](repeating: 1, count: 83)) }
       for key in leaves[2][2..<7] { #expect(try batch.delete(tree, [key])) }
       #expect(try batch.checkTree(tree).leafPages == leaves.count)
       #expect(try batch.delete(tree, [leaves[2][0]]))

@@ -28,7 +28,7 @@ extension WriteBatch {
       for i in 0..<leaf.count where level == 0 {
         let record = leaf.recordOffset(i, count: leaf.count)
         guard let run = leaf.overflow(at: record) else { continue }
-        page.setU32(record + 4 + leaf.tailLength(record), try copy(run, of: page, to: &image))
+        page.setU32(leaf.valueOffset(record), try copy(run, of: page, to: &image))
       }
       MutablePageHeader(page).setID(PageID(image.count >> geometry.shift))
       MutablePageHeader(page).seal(pageSize: geometry.pageSize)

@@ -77,6 +77,16 @@ struct Patient {
     store.damage(copy, at: id * pageSize)
   }
 
+  /// Gives an entry the highest key of its length that the leaf's prefix allows.
+  func raiseKey(_ i: Int, ofLeaf id: Int) {
+    edit(id) { page in
+      let leaf = LeafPage(page)
+      let record = leaf.recordOffset(i, count: leaf.count)
+      (page + record + 4).initializeMemory(as: UInt8.self, repeating: 255, count: leaf.restLength(record))
+      LeafEditor(page, pageSize: pageSize).deriveTagsAndForks()
+    }
+  }
+
   /// Runs every user operation on a corrupt database. Engine errors are expected; anything else is a failure.
   func exercise(_ random: inout SeededGenerator) throws {
     let database: Database
@@ -116,12 +126,10 @@ struct Patient {
           if steps == 100_000 { throw Difference("a scan does not end") }
         }
       }
-      // The gets learn hints, follow them, and then follow wrong ones into any page.
-      _ = view.hintWords
-      for round in 0..<4 {
-        if round > 1 { view.scrambleHints(&random) }
-        if round == 3 { answer { _ = try view.values(probes) } }
-        for key in probes { answer { _ = try view.value(key) } }
+      // Keys in order follow the finger.
+      for keys in [probes, Array(keys.dropFirst(random.below(keys.count)).prefix(40))] {
+        for key in keys { answer { _ = try view.value(key) } }
+        answer { _ = try view.values(keys) }
       }
     }
     for round in 0..<4 {
@@ -153,6 +161,16 @@ struct Patient {
     var sum: UInt8 = 0
     for byte in bytes { sum &+= byte }
     blackHole(sum)
+  }
+}
+
+extension LeafEditor {
+  /// Makes the arrays agree with forged records, so that only the intended fault remains.
+  func deriveTagsAndForks() {
+    for i in 0..<view.count {
+      page.setU16(LeafPage.tagOffset(i), keyTag(view.key(i), view.keyLength(i)))
+      deriveFork(i)
+    }
   }
 }
 

@@ -29,7 +29,7 @@ struct StructureTests {
       let leaf = LeafPage(patient.page(id))
       for i in 0..<leaf.count {
         let record = leaf.recordOffset(i, count: leaf.count)
-        if leaf.isOverflow(record) { found.append((id, record + 4 + leaf.tailLength(record))) }
+        if leaf.isOverflow(record) { found.append((id, leaf.valueOffset(record))) }
       }
     }
     try #require(found.count >= 2)
@@ -79,7 +79,10 @@ struct StructureTests {
       Damage(name: "prefix too short", reasons: [.prefix]) { patient in
         let id = try #require(
           patient.find(.leaf).first { LeafPage(patient.page($0)).prefixLength > 1 })
-        patient.edit(id) { MutablePageHeader($0).setPrefixLength(LeafPage($0).prefixLength - 1) }
+        patient.edit(id) { page in
+          MutablePageHeader(page).setPrefixLength(LeafPage(page).prefixLength - 1)
+          LeafEditor(page, pageSize: patient.pageSize).deriveTagsAndForks()
+        }
       },
       Damage(name: "prefix bytes changed", reasons: [.fences, .order]) { patient in
         let ids = patient.find(.leaf)
@@ -88,6 +91,7 @@ struct StructureTests {
           let offset = LeafPage.prefixOffset(count: LeafPage(page).count)
           page.storeBytes(
             of: UnsafeRawPointer(page).byte(offset) ^ 0x40, toByteOffset: offset, as: UInt8.self)
+          LeafEditor(page, pageSize: patient.pageSize).deriveTagsAndForks()
         }
       },
       Damage(name: "page shared by two parents", reasons: [.sharedPage]) { patient in
@@ -111,17 +115,13 @@ struct StructureTests {
       Damage(name: "entries out of order", reasons: [.order, .fences]) { patient in
         let id = try leaf(patient)
         patient.edit(id) { page in
-          let (a, b) = (
-            UnsafeRawPointer(page).u64(headerSize), UnsafeRawPointer(page).u64(headerSize + 16)
-          )
-          page.setU64(headerSize, b)
-          page.setU64(headerSize + 16, a)
           let leaf = LeafPage(page)
           let (first, third) = (
             leaf.recordOffset(0, count: leaf.count), leaf.recordOffset(2, count: leaf.count)
           )
           page.setU16(LeafPage.slotOffset(0, count: leaf.count), third)
           page.setU16(LeafPage.slotOffset(2, count: leaf.count), first)
+          LeafEditor(page, pageSize: patient.pageSize).deriveTagsAndForks()
         }
       },
       Damage(name: "record counted twice", reasons: [.bounds, .order]) { patient in
@@ -138,7 +138,7 @@ struct StructureTests {
       },
       Damage(name: "key moved out of its fences", reasons: [.fences, .order]) { patient in
         let id = try #require(patient.find(.leaf).last { LeafPage(patient.page($0)).count >= 2 })
-        patient.edit(id) { $0.setU64(headerSize + 8 * (LeafPage($0).count - 1), .max) }
+        patient.raiseKey(LeafPage(patient.page(id)).count - 1, ofLeaf: id)
       },
       Damage(name: "upper wrong", reasons: [.bounds]) { patient in
         let id = try leaf(patient)
@@ -259,11 +259,12 @@ struct StructureTests {
     for _ in 0..<2000 {
       let starts = (0..<4).map { _ in 376 + 8 * random.below(17) }
       for (i, start) in starts.enumerated() {
-        page.setU64(headerSize + 8 * i, UInt64(i))
         page.setU16(LeafPage.slotOffset(i, count: 4), start)
-        page.setU16(start, 8)
-        page.setU16(start + 2, 4 + 8 * random.below(3))
+        page.setU16(start, 1)
+        page.setU16(start + 2, 3 + 8 * random.below(3))
+        page.setU16(start + 4, i)
       }
+      LeafEditor(page, pageSize: 512).deriveTagsAndForks()
       let bytes = starts.flatMap { $0..<$0 + LeafPage(page).recordLength($0) }
       header.setGarbage(128 - bytes.count)
       let isValid = Set(bytes).count == bytes.count && bytes.allSatisfy { 384..<512 ~= $0 }

@@ -5,9 +5,10 @@ import Foundation
 
 @testable import NeedletailBackend
 
-/// Key shapes that stress a tree that strips prefixes and compares key heads.
+/// Key shapes that stress a tree that strips prefixes, and compares key heads, tags and forks.
 enum KeyShape: CaseIterable {
   case short, sharedPrefix, equalHeads, noPrefix, nested, long, zeros, tooLongForAPage
+  case equalTags, oneTag, extensions, dense, deepForks
 
   func key(_ i: Int, keyMax: Int) -> [UInt8] {
     let digits = Array(String(i).utf8)
@@ -27,8 +28,30 @@ enum KeyShape: CaseIterable {
       let rest = i % 3 == 0 ? padded : [UInt8](repeating: 9, count: i % 5 * keyMax) + padded
       return first + rest
     case .zeros: key = [UInt8](repeating: 0, count: i % 20) + (i % 2 == 0 ? [] : [UInt8(i % 5)]) + [0]
+    case .equalTags: key = Self.triples[i % Self.triples.count]
+    // These 8 bytes make a factor of the hash zero, whatever the next 8 are.
+    case .oneTag: key = [0x15, 0x7c, 0x4a, 0x7f, 0xb9, 0x79, 0x37, 0x9e, 0] + padded
+    // A binary tree in which each node is a key.
+    case .extensions: key = String(i + 2, radix: 2).utf8.dropFirst().map { $0 & 1 == 0 ? 0 : 255 }
+    case .dense: key = withUnsafeBytes(of: UInt32(i).bigEndian) { Array($0) }
+    case .deepForks:
+      // The first byte keeps the prefixes of some leaves short. Others lie inside a group, and get a long one.
+      let shared = min([253, 254, 255, 256, 257, 300, 700][i % 7], keyMax - 8)
+      key = [UInt8(i / 7 % 5)] + [UInt8](repeating: 0x33, count: shared - 1) + digits.reversed()
     }
     return Array(key.prefix(keyMax))
+  }
+
+  /// Neighbours in groups of three, which have the same tag.
+  private static let triples: [[UInt8]] = (0..<UInt8(100)).flatMap { group in
+    var (key, seen) = (Array("/tags/".utf8) + [group, 0, 0], [Int: [[UInt8]]]())
+    for number in 0..<65536 {
+      (key[7], key[8]) = (UInt8(number >> 8), UInt8(number & 255))
+      let tag = keyTag(key, key.count)
+      seen[tag, default: []].append(key)
+      if let keys = seen[tag], keys.count == 3 { return keys }
+    }
+    preconditionFailure("no three keys of group \(group) have the same tag")
   }
 }
 
@@ -73,30 +96,6 @@ extension TreeView {
   func rank(_ key: [UInt8]) throws -> UInt64 { try key.withUnsafeBytes { try rank($0) } }
 }
 
-extension TreeView {
-  /// The tree's hints. It gets its region now, as if it had been read often.
-  var hintWords: UnsafeMutableBufferPointer<UInt32> {
-    let pages = pages(gets: 1 << 20)
-    return .init(start: pages.buckets?.assumingMemoryBound(to: UInt32.self), count: Int(pages.bucket_count) * 8)
-  }
-
-  /// The same for its hints in the table for seeks. Empty for a view without a finger.
-  var seekHintWords: UnsafeMutableBufferPointer<UInt32> {
-    let buckets = finger?.pointee.seeks.table?.buckets(of: id, entries: hintedEntries, gets: 1 << 20)
-    return .init(start: buckets?.start?.assumingMemoryBound(to: UInt32.self), count: Int(buckets?.count ?? 0) * 8)
-  }
-
-  /// Flips one bit or many in each hint, but keeps its tag, so that its key follows it. Empty words become random.
-  func scrambleHints(_ random: inout SeededGenerator) {
-    for words in [hintWords, seekHintWords] {
-      for i in words.indices {
-        let (noise, bit) = (UInt32(truncatingIfNeeded: random.next()), UInt32(256) << random.below(24))
-        words[i] ^= words[i] == 0 ? noise : noise & 1 == 0 ? noise & ~255 : bit
-      }
-    }
-  }
-}
-
 extension Database {
   /// Runs `body` on a pinned snapshot.
   func withSnapshot<R>(checks: LeafChecks = .page, _ body: (SnapshotView) throws -> R) throws -> R {
@@ -112,9 +111,52 @@ func lexicographic(_ a: [UInt8], _ b: [UInt8]) -> Bool {
   a.lexicographicallyPrecedes(b)
 }
 
+extension LeafPage {
+  func key(_ i: Int) -> [UInt8] {
+    [UInt8](unsafeUninitializedCapacity: keyLength(i)) { $1 = copyKey(i, to: $0.baseAddress!) }
+  }
+}
+
 extension FreeSpace {
   mutating func allocate(_ count: Int) -> [PageID]? {
     var ids: [PageID] = []
     return allocate(count, into: &ids) ? ids : nil
+  }
+}
+
+extension KeyShape {
+  /// The shapes that are aimed at a leaf's tags and forks.
+  static let ofLeaves: [KeyShape] = [.equalTags, .oneTag, .extensions, .dense, .deepForks]
+}
+
+extension [UInt8] {
+  /// `lexicographic`, but fast without optimization.
+  func precedes(_ other: [UInt8]) -> Bool {
+    let order = memcmp(self, other, Swift.min(count, other.count))
+    return order < 0 || order == 0 && count < other.count
+  }
+
+  /// An extension of this key, a prefix of it, or the key with one other byte.
+  func neighbour(_ random: inout SeededGenerator) -> [UInt8] {
+    var key = self
+    let at = random.chance(50) ? count - 1 : random.below(count)
+    switch random.below(4) {
+    case 0: key.append(random.pick([0, 255]))
+    case 1: key.removeLast(count - Swift.max(1, at))
+    default: key[at] &+= random.pick([1, 128, 255])
+    }
+    return key
+  }
+}
+
+extension [[UInt8]] {
+  /// The number of smaller keys in a sorted array.
+  func rank(of key: [UInt8]) -> Int {
+    var (low, high) = (0, count)
+    while low < high {
+      let middle = (low + high) / 2
+      if self[middle].precedes(key) { low = middle + 1 } else { high = middle }
+    }
+    return low
   }
 }

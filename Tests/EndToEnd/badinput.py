@@ -282,7 +282,7 @@ def corrupt_pages(report, programs, folder, rng):
     # The first read of a page after the start compares its checksum: wherever the damage is, no answer may be wrong.
     cases = (
         ("number and transaction", 4, 12), ("type, level and counts", 16, 8), ("bounds", 24, 8),
-        ("slots and heads", 32, 64), ("records", PAGE // 2, 64))
+        ("tags and slots", 32, 64), ("records", PAGE // 2, 64))
     for where, offset, length in cases:
         directory = copy_tree(source, os.path.join(folder, "pages-copy"))
         for place in places:

@@ -208,7 +208,6 @@ private func count(_ number: some BinaryInteger) -> String {
     let options = DatabaseOptions()
     return [
       "[Read-ahead](../internals/engine.md#reads-from-disk) of a scan": size(PageSource.windowBytesMax),
-      "Memory for a table of hints": size(RecordHints.byteCount),
       "Key size (embedded)": size(Database.keyLengthMax),
       "Value size": size(valueMax),
       "Tree name": size(treeNameMax),

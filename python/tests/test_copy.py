@@ -62,7 +62,7 @@ def test_a_copy_rejects_a_forged_leaf_that_a_get_has_accepted(tmp_path):
         txn.cursor().putmulti((b"%d" % number, b"value %d" % number) for number in range(5))
     data = bytearray(file.read_bytes())
     leaf = memoryview(data)[data.index(b"value 2") & -4096 :][:4096]
-    slots = leaf[32 + 8 * 5 :].cast("H")
+    slots = leaf[32 + 2 * 5 :].cast("H")
     slots[1] = slots[2]
     leaf[:4] = crc32c(leaf[4:]).to_bytes(4, "little")
     file.write_bytes(data)

@@ -10,7 +10,6 @@ struct BackendOptions {
 
   private static let names = [
     "page-size", "readers-max", "reservation", "verifies-reads", "membarrier", "huge-pages", "warms-cache",
-    "record-hints",
     "head-search", "prefetch", "slack-percent", "shared", "read-only",
   ]
 
@@ -43,7 +42,6 @@ struct BackendOptions {
       case "membarrier": database.membarrier = try isOn()
       case "huge-pages": database.hugePages = try isOn()
       case "warms-cache": database.warmsCache = try isOn()
-      case "record-hints": database.usesRecordHints = try isOn()
       case "head-search": usesScalarSearch = try isOn("scalar", "auto")
       case "prefetch": prefetchesKeys = try isOn()
       default:

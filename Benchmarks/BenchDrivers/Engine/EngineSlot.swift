@@ -248,8 +248,7 @@ final class Slot<Store: Engine>: EngineSlot {
     return reader
   }
 
-  /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them and learn
-  /// its record hints.
+  /// Warms up a newly opened store by getting every key. This maps its pages, and lets Needletail verify them.
   private static func getEveryKey(_ reader: inout Store.Reader, n: UInt64) throws {
     let key = try KeyBlock(capacity: 1)
     defer { withExtendedLifetime(key) {} }

@@ -22,10 +22,9 @@ func fuzzDatabase(_ bytes: UnsafeRawBufferPointer) {
   }
   defer { database.close() }
   var user = DatabaseUser(database: database)
-  let noise = bytes.reduce(UInt32(1)) { $0 &* 31 &+ UInt32($1) }
-  user.look(hintNoise: noise)
+  user.look()
   for _ in 0..<64 where !input.isEmpty { user.work(&input) }
-  user.look(hintNoise: noise)
+  user.look()
 }
 
 /// Errors of the engine are answers. Any other, a trap or a look outside a page is a finding.
@@ -48,7 +47,7 @@ struct DatabaseUser {
     }
   }
 
-  func look(hintNoise: UInt32 = 1) {
+  func look() {
     answer {
       let report = try database.check()
       if wasSound, !report.isClean { fatalError("a sound database is no longer: \(report.problems)") }
@@ -61,11 +60,8 @@ struct DatabaseUser {
     for tree in 0..<view.treeCount {
       let view = view.tree(TreeID(UInt8(tree)))
       for forward in [true, false] { answer { try scan(view, forward) } }
-      // The lookups learn hints, follow them, and then follow wrong ones. The second look begins with stale hints.
-      for noise in [0, 0, hintNoise] {
-        view.scrambleHints(noise)
-        lookUp(view)
-      }
+      // The second pass meets verified pages, and a finger that the first has left.
+      for _ in 0..<2 { lookUp(view) }
     }
   }
 
@@ -93,7 +89,7 @@ struct DatabaseUser {
           }
           if let value { read(value) }
           if wasSound, try view.getChecked(key)?.baseAddress != value?.baseAddress {
-            fatalError("a hint decided a result")
+            fatalError("the fast path disagrees with the checked one")
           }
           _ = try view.contains(key)
           _ = try view.rank(key)

@@ -21,7 +21,6 @@ func fuzzReads(_ bytes: UnsafeRawBufferPointer) {
       reads.attempt {
         guard call & 0x80 == 0 else { return try database.read { reads.run(call, keys, try $0.tree(name)) } }
         guard let slice = try snapshot.slice(named: name) else { return }
-        if call & 0x40 != 0 { slice.view.scrambleHints(UInt32(input.number(4))) }
         reads.run(call, keys, slice)
       }
     }
@@ -59,7 +58,7 @@ private struct Reads {
     let (leaf, record) = (LeafPage(position.page), Int(position.slots[position.index]))
     precondition(0..<leaf.count ~= position.index, "a cursor is beyond its leaf")
     precondition(
-      max(leaf.lower, record + 4 + leaf.tailLength(record)) <= Moments.pageSize, "a key lies outside its page")
+      max(leaf.lower, leaf.valueOffset(record)) <= Moments.pageSize, "a key lies outside its page")
     Self.sink = Array(key)
   }
 
@@ -71,7 +70,7 @@ private struct Reads {
     case 0, 1, 2: for key in keys { attempt { try key.withUnsafeBytes { try get($0, slice) } } }
     case 3: attempt { try getMany(keys, slice) }
     case 4, 5:
-      // The second pass follows the hints of the first.
+      // The second pass meets verified pages.
       for key in keys + keys {
         attempt {
           guard try key.withUnsafeBytes({ try seek($0, &cursor, slice) }) else { return }
@@ -94,7 +93,7 @@ private struct Reads {
     guard slice.packedID == 0 else { return }
     let checked = try slice.view.getChecked(key)
     check(value: checked)
-    precondition(!isIntact || checked?.baseAddress == value?.baseAddress, "a finger or a hint has decided a result")
+    precondition(!isIntact || checked?.baseAddress == value?.baseAddress, "a fast get disagrees with the checked one")
   }
 
   private func seek(_ key: UnsafeRawBufferPointer, _ cursor: inout EntryCursor, _ slice: TreeSlice) throws -> Bool {
@@ -104,7 +103,8 @@ private struct Reads {
     let isSame = try checked.seekChecked(key) == isFound
     let (ours, theirs) = (cursor.cursor.position, checked.position)
     precondition(
-      isSame && (!isFound || ours.page == theirs.page && ours.index == theirs.index), "a hint has decided a seek")
+      isSame && (!isFound || ours.page == theirs.page && ours.index == theirs.index),
+      "a fast seek disagrees with the checked one")
     return isFound
   }
 

@@ -92,16 +92,17 @@ struct SpacedFile: @unchecked Sendable {
     return copy
   }
 
-  /// Any offset, or one in the header, or in an entry's head, slot, lengths or value.
+  /// Any offset, or one in the header, or in an entry's tag, slot, fork, lengths or value.
   private func field(of id: Int, _ input: inout Input) -> Int {
     let (leaf, number) = (LeafPage(page(id)), Int(input.number(2)))
     guard leaf.header.level == 0 else { return number % Self.pageSize }
     let i = Int(input.byte()) % leaf.count
     let record = leaf.recordOffset(i, count: leaf.count)
     return input.pick([
-      number % Self.pageSize, number % headerSize, headerSize + 8 * i + number % 7,
-      LeafPage.slotOffset(i, count: leaf.count),
-      record, record + 2, record + 4 + leaf.tailLength(record) + number % 16,
+      number % Self.pageSize, number % headerSize, LeafPage.tagOffset(i),
+      LeafPage.slotOffset(i, count: leaf.count), LeafPage.depthOffset(i, count: leaf.count),
+      LeafPage.byteOffset(i, count: leaf.count),
+      record, record + 2, leaf.valueOffset(record) + number % 16,
     ])
   }
 

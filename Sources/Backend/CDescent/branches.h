@@ -1,19 +1,67 @@
 // The steps of a lookup in a branch. `BranchPage` has the layout.
 #pragma once
-#include "leaves.h"
+#include "ties.h"
+#include "masks.h"
+#define V 5
 
+#define prefetch __builtin_prefetch
+
+typedef const struct nt_pages Pages;
+typedef struct nt_span Span;
+
+typedef struct {
+  const void *key, *page;
+  long length;
+  /// The key's first 8 bytes after the page's prefix.
+  uint64_t head;
+  /// The number of the page's separators, and their heads.
+  long count;
+  const uint64_t *heads;
+  /// The separator at which the next step begins.
+  long index;
+  /// The page's number.
+  uint32_t id;
+  /// The `count` of the result: a code, or the summary of the leaf.
+  long outcome;
+} Lookup;
+
+/// The variant of the descent, which is constant wherever the steps are inlined.
+typedef struct {
+  nt_count_below below;
+  bool is_batch;
+} Way;
+
+enum { LINE = 64, BLOCK = 16, LEAVES_AHEAD = 4 };
+
+/// The offsets of a header's fields, and the type of a branch, as in Sources/Backend/Pages/PageHeader.swift.
+enum { NUMBER_AT = 4, TYPE_AT = 16, COUNT_AT = 20, PREFIX_AT = 22, BRANCH = 2 };
+
+NT_INLINE long count_of(const void *page) { return u16(page + COUNT_AT); }
+NT_INLINE long prefix_of(const void *page) { return u16(page + PREFIX_AT); }
+NT_INLINE const uint64_t *heads_of(const void *page, long n) { return page + ((HEADER + n / BLOCK * 8 + 63) & ~63); }
 NT_INLINE const uint32_t *children_of(const uint64_t *heads, long n) { return (const void *)(heads + n); }
 NT_INLINE const uint16_t *counts_of(const uint64_t *heads, long n) { return (const void *)(children_of(heads, n) + n + 1); }
 
 /// The counts before the slots have 2, 4 or 8 bytes.
-NT_INLINE const uint16_t *branch_slots(const void *page, long n) {
-  return counts_of(branch_heads(page, n), n) + ((n + 1) << min(level_of(page) - 1, 2));
+NT_INLINE const uint16_t *slots_of(const uint64_t *heads, long n, long level) {
+  return counts_of(heads, n) + ((n + 1) << min(level - 1, 2));
 }
 
-/// Prefetches the samples of a lowest branch. A single lookup adds the first blocks of heads, which are all that a branch
-/// with long separators has.
-NT_INLINE void prefetch_branch(const void *page, Way way) {
-  for (long line = 1; line < (way.is_batch ? 3 : 8); line++) prefetch(page + line * LINE);
+/// Ends the lookup. A step returns whether its lookup goes on.
+NT_INLINE bool end(Lookup *lookup, long code) {
+  lookup->outcome = code;
+  return false;
+}
+
+NT_INLINE const void *page_at(Pages *pages, uint32_t id) { return pages->base + ((uint64_t)id << pages->shift); }
+
+NT_INLINE void move_to(Pages *pages, Lookup *lookup, uint32_t id) { lookup->id = id, lookup->page = page_at(pages, id); }
+
+/// `word` must outlive the lookup.
+NT_INLINE bool step_to_root(Pages *pages, Lookup *lookup, Span key, uint64_t *word) {
+  lookup->key = padded(key.start, key.count, word), lookup->length = key.count, lookup->outcome = 0;
+  move_to(pages, lookup, pages->root);
+  return likely(has_prefix(lookup->key, key.count, pages->prefix, pages->prefix_length)) || end(lookup, NT_MISSING);
 }
 
 /// The first separator of the block with the first head that is not less than `head`.
@@ -25,91 +73,84 @@ NT_INLINE long find_in_block(const uint64_t *heads, long n, long first, uint64_t
   return first + way.below(heads + first, min(n - first, BLOCK), head);
 }
 
+/// Checks the page's number and kind, and searches its samples.
 NT_INLINE bool step_to_block(Pages *pages, Lookup *lookup, long level, Way way) {
-  if (!enter(pages, lookup, level)) return false;
-  const uint64_t *heads = lookup->heads;
-  const long n = lookup->count, first = lookup->index = find_block(lookup->page, n, lookup->head, way);
+  const void *page = lookup->page;
+  const long n = lookup->count = count_of(page), prefix = prefix_of(page);
+  // One load covers the type and the level. Counts of 2 bytes end by byte 14.5 n + 101 of a branch, and with its slots a
+  // valid one has at least 16 n + 70 bytes.
+  if (unlikely(u32(page + NUMBER_AT) != lookup->id) || unlikely(u16(page + TYPE_AT) != (BRANCH | level << 8)) ||
+      unlikely(n * 16 + 70 > pages->size) || unlikely(prefix > lookup->length))
+    return end(lookup, NT_UNUSUAL);
+  const uint64_t *heads = lookup->heads = heads_of(page, n);
+  lookup->head = key_head(lookup->key, prefix, lookup->length);
+  const long first = lookup->index = find_block(page, n, lookup->head, way);
+  if (level > 1) return true;
   prefetch(heads + first), prefetch(heads + first + BLOCK / 2);
   prefetch(children_of(heads, n) + first), prefetch(children_of(heads, n) + first + BLOCK - 1);
-  if (level > 1) return true;
-  if (way.is_batch && !lookup->bucket) prefetch(counts_of(heads, n));
-  else prefetch(counts_of(heads, n) + first), prefetch(counts_of(heads, n) + first + BLOCK - 1);
+  if (level == 1) prefetch(counts_of(heads, n) + first), prefetch(counts_of(heads, n) + first + BLOCK - 1);
   return true;
 }
 
-/// Finds the first separator whose head is not less than the key's.
-NT_INLINE void step_to_separator(Lookup *lookup, Way way) {
-  lookup->index = find_in_block(lookup->heads, lookup->count, lookup->index, lookup->head, way);
+/// Finds the first separator whose head is not less than the key's. Returns whether the two are equal.
+NT_INLINE bool step_to_separator(Lookup *lookup, Way way) {
+  const long i = lookup->index = find_in_block(lookup->heads, lookup->count, lookup->index, lookup->head, way);
+  return lookup->heads[i] == lookup->head && i < lookup->count;
 }
 
-/// Finds the child by the tails of the separators from `low` on that have the key's head. The result is out of range
-/// for a corrupt page.
-NT_INLINE long compare_separators(Pages *pages, const void *page, const void *key, long length, long low, Way way) {
-  const long n = count_of(page), prefix = prefix_of(page);
-  const uint16_t *slots = branch_slots(page, n);
-  if (unlikely((const void *)(slots + n) > page + pages->size)) return n + 1;
-  prefetch(page + slots[low]);
-  const uint64_t *heads = branch_heads(page, n), next = heads[low] + 1;
-  long high = low + 1;
-  if (heads[high] == heads[low]) high = next ? find_in_block(heads, n, find_block(page, n, next, way), next, way) : n;
-  while (low < high) {
-    const long middle = (low + high) >> 1, slot = slots[middle];
-    prefetch(page + slots[(low + middle) >> 1]), prefetch(page + slots[(middle + high) >> 1]);
-    prefetch_tail(page + slot, length - prefix);
-    if (unlikely(slot + 2 > pages->size)) return n + 1;
-    const long rest = slot < HEADER ? min(slot, 8) : u16(page + slot);
-    if (unlikely(slot + 2 + rest - 8 > pages->size)) return n + 1;
-    if (compare_tails(key + prefix + 8, length - prefix, page + slot + 2, rest) >= 0) low = middle + 1;
-    else high = middle;
+/// Finds the separators with the key's head.
+NT_INLINE bool step_to_tie(Pages *pages, Lookup *lookup, long level, Tie *tie, Way way) {
+  const void *page = tie->page = lookup->page;
+  const uint64_t *heads = lookup->heads, next = lookup->head + 1;
+  const long n = lookup->count, low = tie->low = lookup->index;
+  tie->slots = slots_of(heads, n, level), tie->page_size = pages->size, tie->high = low + 1;
+  if (unlikely((const void *)(tie->slots + n) > page + pages->size)) return end(lookup, NT_UNUSUAL);
+  // The heads of a corrupt page may not ascend.
+  if (way.is_batch || heads[low + 1] == lookup->head)
+    tie->high = next ? max(find_in_block(heads, n, find_block(page, n, next, way), next, way), low + 1) : n;
+  prefetch(page + tie->slots[(low + tie->high) >> 1]);
+  load_window(tie, lookup->key, lookup->length, prefix_of(page));
+  return true;
+}
+
+/// Settles a single lookup's tie.
+NT_INLINE bool step_through_tie(Pages *pages, Lookup *lookup, long level, Way way) {
+  Tie tie;
+  if (!step_to_tie(pages, lookup, level, &tie, way)) return false;
+  if (level == 1) {
+    // The wait for the last tails then overlaps that for the leaf.
+    narrow(&tie, LEAVES_AHEAD);
+    for (long i = tie.low; i <= tie.high; i++) {
+      const void *leaf = page_at(pages, children_of(lookup->heads, lookup->count)[i]);
+      prefetch(leaf), prefetch(leaf + LINE), prefetch(tie.page + tie.slots[min(i, tie.high - 1)]);
+    }
   }
-  return low;
+  narrow(&tie, 0);
+  lookup->index = tie.low;
+  return true;
 }
 
-/// The child, given the first separator with the key's head. It may be out of range.
-NT_INLINE long settle_tie(Pages *pages, Lookup *lookup, long first, Way way) {
-  const long n = lookup->count, used = lookup->used;
-  const long bits = distance_bits(lookup->heads + first, n - first);
-  if (unlikely(!pages->guesses) || unlikely(used + bits > HINT_BITS))
-    return way.compare_separators(pages, lookup->page, lookup->key, lookup->length, first);
-  const uint32_t hint = hint_of(lookup, way);
-  long distance = hint >> used & ((1 << bits) - 1);
-  if (likely(hint)) lookup->is_guess = true;
-  else distance = way.compare_separators(pages, lookup->page, lookup->key, lookup->length, first) - first;
-  lookup->trail |= distance << used, lookup->used += bits;
-  return first + distance;
+NT_INLINE bool is_verified(Pages *pages, uint32_t id) {
+  const uint32_t *bits = pages->verified;
+  return unlikely(!bits) || likely(__atomic_load_n(bits + (uint64_t)(id / 32) * 2, __ATOMIC_RELAXED) >> id % 32 & 1);
 }
 
 /// `preserve_most` leaves the registers to the descents that need no call.
 __attribute__((noinline, preserve_most)) static bool verify_child(Pages *pages, const void *branch, long child) {
-  return pages->finger && pages->finger->verify(pages, branch, child);
+  return pages->verify(pages, branch, child);
 }
 
-/// Counts a descent to the same leaf as the last one, or to a neighbour.
-NT_INLINE void watch(Finger *finger, const uint32_t *reference) {
-  finger->wait -= (uintptr_t)(reference + 1) - finger->reference <= 2 * sizeof *reference;
-  finger->reference = (uintptr_t)reference;
-}
-
-/// Also records the branch and the child in `path`, unless that is NULL.
-NT_INLINE bool step_to_child(Pages *pages, Lookup *lookup, long level, struct nt_path_step *path, Way way) {
+NT_INLINE bool step_to_child(Pages *pages, Lookup *lookup, long level, Way way) {
   const void *page = lookup->page;
-  const uint64_t *heads = lookup->heads;
   const long n = lookup->count;
-  long i = lookup->index;
-  if (heads[i] == lookup->head && i < n) {
-    i = settle_tie(pages, lookup, i, way);
-    if (unlikely(i > n)) return end(lookup, NT_UNUSUAL);
-  }
-  if (unlikely(children_of(heads, n)[i] >= pages->limit)) return end(lookup, NT_UNUSUAL);
-  move_to(pages, lookup, children_of(heads, n)[i]);
+  const uint32_t id = children_of(lookup->heads, n)[lookup->index];
+  if (unlikely(id >= pages->limit)) return end(lookup, NT_UNUSUAL);
+  move_to(pages, lookup, id);
   prefetch(lookup->page);
-  // A wrong guess must not read from disk, so it touches no unverified page.
-  if (unlikely(!is_verified(pages, lookup->id)) && (lookup->is_guess || !verify_child(pages, page, i)))
-    return end(lookup, NT_UNUSUAL);
-  if (level == 1 && way.is_watched) watch(pages->finger, children_of(heads, n) + i);
-  // The branch has the leaf's count, which locates its arrays before its header arrives.
-  if (level == 1) prefetch_leaf(pages, lookup, counts_of(heads, n)[way.is_batch && !lookup->bucket ? 0 : i], way);
-  else if (level == 2) prefetch_branch(lookup->page, way);
-  if (path) path[pages->level - level] = (struct nt_path_step){page, i};
+  if (unlikely(!is_verified(pages, id)) && !verify_child(pages, page, lookup->index)) return end(lookup, NT_UNUSUAL);
+  if (level == 1) lookup->outcome = counts_of(lookup->heads, n)[lookup->index];
+  // The samples of a lowest branch. A single lookup adds the first blocks of heads, which are all that a branch with long
+  // separators has.
+  if (level == 2) for (long line = 1; line < (way.is_batch ? 3 : 8); line++) prefetch(lookup->page + line * LINE);
   return true;
 }

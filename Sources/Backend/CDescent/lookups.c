@@ -1,46 +1,72 @@
-// The fast lookups, compiled for each instruction set. They are in C because Swift cannot inline the searches of heads.h,
-// which use CPU features beyond the compilation target. With the hash and the comparisons of prefixes in Swift, a get
-// took a tenth more instructions.
+// The descent, compiled for each instruction set. It is in C because Swift cannot inline the searches of heads.h, which use
+// CPU features beyond the compilation target.
 //
-// Every read stays inside its page or key, whatever the pages and the hints contain.
-#include "batches.h"
-#include "fingers.h"
+// Every read stays inside its page or key, whatever the pages contain.
+#include "branches.h"
+
+NT_INLINE bool step_down(Pages *pages, Lookup *lookup, long level, struct nt_path_step *path, Way way) {
+  const void *page = lookup->page;
+  if (!step_to_block(pages, lookup, level, way)) return false;
+  if (step_to_separator(lookup, way) && !step_through_tie(pages, lookup, level, way)) return false;
+  if (!step_to_child(pages, lookup, level, way)) return false;
+  if (path) path[pages->level - level] = (struct nt_path_step){page, lookup->index};
+  return true;
+}
+
+NT_INLINE Span find_leaf(Pages *pages, Span key, struct nt_path_step *path, Way way) {
+  Lookup lookup;
+  uint64_t word;
+  bool goes_on = step_to_root(pages, &lookup, key, &word);
+  for (long level = pages->level; goes_on && level > 1; level--) goes_on = step_down(pages, &lookup, level, path, way);
+  if (goes_on && likely(pages->level > 0)) step_down(pages, &lookup, 1, path, way);
+  return (Span){lookup.page, lookup.outcome};
+}
+
+#define EACH_SEARCHING(lookup) for (Lookup *lookup = lookups; lookup < lookups + count; lookup++) if (lookup->outcome >= 0)
+
+/// Each step prefetches for the next, so that the cache misses of all lookups overlap. Those with a tie go last.
+NT_INLINE void step_all_down(Pages *pages, Lookup *lookups, size_t count, long level, Way way) {
+  Lookup *tied[NT_BATCH];
+  long tie_count = 0, open_count = 0;
+  EACH_SEARCHING(lookup) step_to_block(pages, lookup, level, way);
+  EACH_SEARCHING(lookup) {
+    if (step_to_separator(lookup, way))
+      tied[tie_count++] = lookup, prefetch(slots_of(lookup->heads, lookup->count, level) + lookup->index);
+    else step_to_child(pages, lookup, level, way);
+  }
+  Tie ties[NT_BATCH], *open[NT_BATCH];
+  for (long i = 0; i < tie_count; i++) if (step_to_tie(pages, tied[i], level, ties + i, way)) open[open_count++] = ties + i;
+  settle_all(open, open_count);
+  for (long i = 0; i < tie_count; i++)
+    if (likely(tied[i]->outcome >= 0)) tied[i]->index = ties[i].low, step_to_child(pages, tied[i], level, way);
+}
+
+NT_INLINE void find_leaves(Pages *pages, Span *spans, size_t count, Way way) {
+  way.is_batch = true;
+  Lookup lookups[NT_BATCH];
+  uint64_t words[NT_BATCH];
+  for (size_t i = 0; i < count; i++) {
+    if (likely(spans[i].count > 0)) step_to_root(pages, lookups + i, spans[i], words + i);
+    else lookups[i] = (Lookup){.outcome = spans[i].count};
+  }
+  for (long level = pages->level; level > 1; level--) step_all_down(pages, lookups, count, level, way);
+  if (pages->level > 0) step_all_down(pages, lookups, count, 1, way);
+  for (size_t i = 0; i < count; i++) spans[i] = (Span){lookups[i].page, lookups[i].outcome};
+}
 
 // The C API's library exports every visible name that begins with nt_.
 #define HIDDEN __attribute__((visibility("hidden")))
 
 #define DESCENT(way, attributes)                                                                                       \
   static const Way way;                                                                                                \
-  attributes static long compare_separators_##way(                                                                     \
-      Pages *pages, const void *page, const void *key, long length, long first) {                                      \
-    return compare_separators(pages, page, key, length, first, way);                                                   \
+  attributes static Span find_leaf_##way(Pages *pages, Span key, struct nt_path_step *path) {                          \
+    return find_leaf(pages, key, path, way);                                                                           \
   }                                                                                                                    \
-  attributes static Span get_again_##way(Pages *pages, Span key) { return get(pages, key, false, way); }               \
-  attributes static Span get_from_root_##way(Pages *pages, Span key) { return get(pages, key, true, way); }            \
-  attributes static Span place_finger_##way(Pages *pages, Span key) { return place_finger(pages, key, way); }          \
-  attributes static Span move_finger_##way(Pages *pages, Span key) { return move_finger(pages, key, way); }            \
-  attributes static Span get_nearby_##way(Pages *pages, Span key) { return get_nearby(pages, key, way); }              \
-  attributes static void trace_forks_##way(Pages *pages, const void *key, long length) {                               \
-    trace_forks(pages, key, length, way);                                                                              \
+  attributes static void find_leaves_##way(Pages *pages, Span *spans, size_t count) {                                  \
+    find_leaves(pages, spans, count, way);                                                                             \
   }                                                                                                                    \
-  attributes static Span get_##way(Pages *pages, Span key) {                                                           \
-    if (unlikely(!pages->finger)) return get_again_##way(pages, key);                                                  \
-    return is_in_use(pages->finger) ? get_nearby_##way(pages, key) : get_from_root_##way(pages, key);                  \
-  }                                                                                                                    \
-  attributes static void get_many_##way(Pages *pages, Span *spans, size_t count) {                                     \
-    const size_t done = get_some_nearby(pages, spans, count, way);                                                     \
-    if (done < count) get_many(pages, spans + done, count - done, way);                                                \
-  }                                                                                                                    \
-  attributes static long seek_plainly_##way(Pages *pages, Span key, struct nt_path_step *path) {                       \
-    return can_seek_nearby(pages) ? seek_nearby(pages, key, path, way) : seek_plainly(pages, key, path, way);          \
-  }                                                                                                                    \
-  attributes static long seek_##way(Pages *pages, Span key, struct nt_path_step *path, long options) {                 \
-    return pages->bucket_count ? seek(pages, key, path, options, way) : seek_plainly_##way(pages, key, path);          \
-  }                                                                                                                    \
-  static const Way way = {                                                                                             \
-      nt_count_below_##way, find_tag_##way,   hash_blocks_##way, compare_separators_##way, get_again_##way,            \
-      seek_plainly_##way,   get_nearby_##way, move_finger_##way, place_finger_##way,       trace_forks_##way};         \
-  HIDDEN const struct nt_descent nt_##way##_descent = {get_##way, get_many_##way, seek_##way};
+  static const Way way = {nt_count_below_##way};                                                                       \
+  HIDDEN const struct nt_descent nt_##way##_descent = {find_leaf_##way, find_leaves_##way};
 
 // Without `noinline`, Swift's clang takes some of these functions for cold, and optimizes them for size.
 DESCENT(scalar, __attribute__((noinline)))

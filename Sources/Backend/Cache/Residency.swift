@@ -47,14 +47,13 @@ package final class ResidencyGuard {
     meter.free()
   }
 
-  /// The same snapshot, whose reads throw `notInMemory`. It has no hints: they rely on the writer to clear the bit of a
-  /// page that becomes part of a value.
+  /// The same snapshot, whose reads throw `notInMemory`.
   package func guarded(_ view: SnapshotView) -> SnapshotView {
     if cache.drops != drops { forget() }
     (missing, marks) = (nil, 4)
     return SnapshotView(
       snapshot: view.snapshot, base: view.base, shift: view.shift, pageSize: view.pageSize, verified: resident,
-      hints: nil, meter: meter, fingers: nil)
+      meter: meter, fingers: nil)
   }
 
   /// Call it before a read that has failed is repeated.

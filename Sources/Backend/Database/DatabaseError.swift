@@ -9,6 +9,7 @@
   case bounds = "an offset or a length points outside the page"
   case checksum = "checksum does not match the contents"
   case order = "keys are not in strictly ascending order"
+  case tag = "a key's tag or fork does not match the key"
   case fences = "a key lies outside its page's fences"
   case prefix = "a page's prefix does not follow from its fences"
   case count = "a live-entry count is wrong"

@@ -67,9 +67,6 @@ public struct DatabaseOptions: Sendable {
   /// Nil means 200 MiB, or an eighth of the process's memory limit if that is less. Less than 1 MiB counts as 1 MiB.
   public var updateMemory: Int?
 
-  /// Whether gets use `RecordHints`. Benchmarks turn it off for comparison.
-  package var usesRecordHints = true
-
   /// Called with the error when closing or releasing the database fails to make the last updates durable. Those updates
   /// are lost. Also called with `insideUpdate` when `close` is called inside an update, which leaves the database open. The
   /// default prints to standard error.

@@ -67,8 +67,17 @@ enum Mutant: String, CaseIterable, Sendable {
   case scrubsStaleMeta
   case scrubsBesideCheckpoints
   case seeksWithoutPrefix
-  case guessesWithoutPrefix
-  case guessedEndOfLeafTrusted
+  case fingerIgnoresPrefix
+  case fingerTrustsEndOfLeaf
+  case equalTagProvesAbsence
+  case earlierForkIgnored
+  case laterForkIgnored
+  case successorKeepsFork
+  case removalKeepsFork
+  case deepForksShifted
+  case leavesNotArranged
+  case tagsUnchecked
+  case appendsLeaveRoom
   case fingersOutliveSnapshots
   case readsVouchForEntries
   case labelsMoveFirstToLast

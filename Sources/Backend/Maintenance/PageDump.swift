@@ -92,7 +92,7 @@ package struct PageDump {
   }
 
   private func value(_ leaf: LeafPage, _ record: Int) -> String {
-    let start = page + record + 4 + leaf.tailLength(record)
+    let start = page + leaf.valueOffset(record)
     guard leaf.isOverflow(record) else { return show(start, leaf.storedValueLength(record)) }
     let run = OverflowReference(start)
     let pages = run.length <= UInt64(Int32.max) ? OverflowReference.pages(length: run.length, pageSize: pageSize) : 0
@@ -159,7 +159,7 @@ package struct PageDump {
     describeHeader("bitmap of a group of pages", checksum: header.checksum(pageSize: pageSize))
     let bits = FileLayout.groupPages(pageSize: pageSize)
     // The bitmap pages of wide groups record their group number.
-    let group = header.garbage != 0 ? header.garbage : Int(number) / bits
+    let group = header.wideGroup != 0 ? header.wideGroup : Int(number) / bits
     let first = group * bits
     func isUsed(_ i: Int) -> Bool { page.byte(headerSize + i / 8) >> UInt8(i % 8) & 1 == 1 }
     line("  group        \(group), pages \(first) to \(first + bits - 1)")

@@ -123,8 +123,7 @@ package final class Salvage {
           continue
         }
       } else {
-        let start = leaf.page + record + 4 + leaf.tailLength(record)
-        value = [UInt8](UnsafeRawBufferPointer(start: start, count: leaf.storedValueLength(record)))
+        value = [UInt8](leaf.storedValue(record).bytes)
       }
       guard let entry = whole(key, value) else {
         lose(id, 1, "page \(id) is corrupt: \(CorruptionReason.bounds.rawValue)")

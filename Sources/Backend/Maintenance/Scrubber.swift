@@ -235,8 +235,7 @@ package final class Scrubber {
   private func checkValues(_ leaf: LeafPage) {
     for i in 0..<leaf.count {
       let record = leaf.recordOffset(i, count: leaf.count)
-      guard leaf.isOverflow(record) else { continue }
-      let run = OverflowReference(leaf.page + record + 4 + leaf.tailLength(record))
+      guard let run = leaf.overflow(at: record) else { continue }
       guard let problem = problem(of: run) else { continue }
       source.forget()
       if let again = self.problem(of: run) {

@@ -177,7 +177,7 @@ struct TreeChecker {
       if let previous, Self.compare(previous, key) >= 0 { problem(id, .order, "entry \(i)") }
       if !isInside(key, expected) { problem(id, .fences, "entry \(i)") }
       if leaf.isOverflow(record) {
-        visitOverflow(OverflowReference(page + record + 4 + leaf.tailLength(record)), leaf.header.transaction)
+        visitOverflow(OverflowReference(page + leaf.valueOffset(record)), leaf.header.transaction)
       }
       if key.count > geometry.keyMax { checkLong(leaf, i, key) }
       previous = key

@@ -117,11 +117,8 @@ private struct PackedStatistics {
 extension LeafPage {
   /// The first four bytes of a key, which must be at least that long.
   fileprivate func packedID(_ i: Int) -> UInt32 {
-    let ahead = min(4, prefixLength)
-    var packedID: UInt64 = 0
-    for j in 0..<ahead { packedID = packedID << 8 | UInt64(prefix.byte(j)) }
-    return UInt32(
-      truncatingIfNeeded: ahead == 4 ? packedID : packedID << (32 - 8 * ahead) | head(i) >> (32 + 8 * ahead))
+    let rest = rest(recordOffset(i, count: count))
+    return (0..<4).reduce(0) { $0 << 8 | UInt32($1 < prefixLength ? prefix.byte($1) : rest.byte($1 - prefixLength)) }
   }
 }
 

@@ -5,6 +5,8 @@ import Glibc
 struct BranchChild {
   var id: PageID
   var live: UInt64
+  /// Of a leaf in the file. A scratch leaf gets its summary with its number: see `BranchEditor.adopt`.
+  var summary: LeafSummary?
 }
 
 /// Fills a formatted branch from left to right. The number of separators must be known in advance, because it
@@ -38,7 +40,7 @@ struct BranchBuilder {
   mutating func append(_ source: BranchPage, buffer: UnsafeMutableRawPointer) {
     for i in 0...source.count {
       if i > 0 { append(separator: .init(start: buffer, count: source.copySeparator(i - 1, to: buffer))) }
-      append(BranchChild(id: source.child(i), live: source.liveCount(i)))
+      append(source.reference(i))
     }
   }
 }
@@ -78,7 +80,7 @@ struct BranchContents {
       let length = branch.copySeparator(i, to: keyBuffer)
       separators.append([UInt8](UnsafeRawBufferPointer(start: keyBuffer, count: length)))
     }
-    for i in 0...n { children.append(BranchChild(id: branch.child(i), live: branch.liveCount(i))) }
+    for i in 0...n { children.append(branch.reference(i)) }
   }
 
   /// Separators [from, to) and the children around them.

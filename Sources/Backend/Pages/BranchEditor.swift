@@ -16,8 +16,18 @@ struct BranchEditor {
     page.setU32(BranchPage.childrenOffset(view.count) &+ i &* 4, child)
   }
 
-  /// Replaces references to scratch pages with their page numbers.
-  @inline(__always) func renumberScratchChildren(_ number: (PageID) -> PageID) {
+  /// Replaces the reference to a scratch page, which is about to be written as page `number`.
+  @inline(__always) func adopt(_ i: Int, as number: PageID, _ child: UnsafeRawPointer) {
+    setChild(i, number)
+    if view.level == 1 { setSummary(i, LeafPage(child).summary(pageSize: pageSize)) }
+  }
+
+  @inline(__always) private func setSummary(_ i: Int, _ summary: LeafSummary) {
+    page.setU16(BranchPage.countsOffset(view.count) &+ i &* 2, summary.bits)
+  }
+
+  /// Calls `body` with the index of each child that is a scratch page.
+  @inline(__always) func forEachScratchChild(_ body: (Int) -> Void) {
     let children = page + BranchPage.childrenOffset(view.count)
     let count = view.count + 1
     var i = 0
@@ -30,8 +40,8 @@ struct BranchEditor {
       } else if i &+ 2 <= count, some.u64(0) & both == 0 {
         i &+= 2
       } else {
-        if some.u32(0) & dirtyBit != 0 { children.setU32(4 &* i, number(some.u32(0))) }
-        if i &+ 1 < count, some.u32(4) & dirtyBit != 0 { children.setU32(4 &* i &+ 4, number(some.u32(4))) }
+        if some.u32(0) & dirtyBit != 0 { body(i) }
+        if i &+ 1 < count, some.u32(4) & dirtyBit != 0 { body(i &+ 1) }
         i &+= 2
       }
     }
@@ -41,7 +51,7 @@ struct BranchEditor {
     let offset = BranchPage.countsOffset(view.count)
     switch view.level {
     case 1:
-      assert(value <= UInt64(UInt16.max))
+      assert(value < 0x8000)
       page.setU16(offset &+ i &* 2, Int(truncatingIfNeeded: value))
     case 2: page.setU32(offset &+ i &* 4, UInt32(truncatingIfNeeded: value))
     default: page.setU64(offset &+ i &* 8, value)
@@ -56,7 +66,7 @@ struct BranchEditor {
 extension BranchEditor {
   func set(_ i: Int, _ child: BranchChild) {
     setChild(i, child.id)
-    setLiveCount(i, child.live)
+    if let summary = child.summary { setSummary(i, summary) } else { setLiveCount(i, child.live) }
   }
 
   /// Inserts separator i and the child to its right. Returns false if they do not fit. The caller must update the left

@@ -6,7 +6,7 @@
 // samples[j] = heads[16j + 15]: one cache line of them picks the block of 16 heads to search.
 // A separator's rest is its part after the prefix. A slot below 32 holds the length of a rest of at most 8 bytes, which
 // lies entirely in the head. Any other slot holds the offset of a tail.
-// Counts have the width that always suffices: u16 over leaves, u32 one level up, u64 above.
+// Counts have the width that always suffices: a `LeafSummary` of 16 bits over leaves, u32 one level up, u64 above.
 // Child i holds the keys in [separator i−1, separator i).
 
 import CDescent
@@ -116,11 +116,17 @@ struct BranchPage {
 
   // MARK: Counts
 
+  /// All that the branch records of child i.
+  func reference(_ i: Int) -> BranchChild {
+    let summary = level == 1 ? LeafSummary(bits: page.u16(Self.countsOffset(count) &+ i &* 2)) : nil
+    return BranchChild(id: child(i), live: liveCount(i), summary: summary)
+  }
+
   /// Live entries under child i.
   @inline(__always) func liveCount(_ i: Int) -> UInt64 {
     let offset = Self.countsOffset(count)
     switch level {
-    case 1: return UInt64(page.u16(offset &+ i &* 2))
+    case 1: return UInt64(truncatingIfNeeded: LeafSummary(bits: page.u16(offset &+ i &* 2)).count)
     case 2: return UInt64(page.u32(offset &+ i &* 4))
     default: return page.u64(offset &+ i &* 8)
     }
@@ -131,7 +137,7 @@ struct BranchPage {
     let offset = Self.countsOffset(count)
     var total: UInt64 = 0
     switch level {
-    case 1: for i in 0..<end { total &+= UInt64(page.u16(offset &+ i &* 2)) }
+    case 1: total = UInt64((0..<end).reduce(0) { $0 &+ LeafSummary(bits: page.u16(offset &+ $1 &* 2)).narrowCount })
     case 2: for i in 0..<end { total &+= UInt64(page.u32(offset &+ i &* 4)) }
     default: for i in 0..<end { total &+= page.u64(offset &+ i &* 8) }
     }

@@ -1,6 +1,7 @@
 // A key's head: its first 8 bytes after the page's prefix, as a big-endian integer, zero-padded. Comparing two heads
 // as integers compares 8 bytes of the keys; equal heads do not imply equal lengths, so ties compare the rest.
 
+import CDescent
 import Glibc
 
 @inline(__always) func keyHead(_ key: UnsafeRawPointer, _ offset: Int, _ length: Int) -> UInt64 {
@@ -13,13 +14,37 @@ import Glibc
   if rest <= 0 { return 0 }
   // The last 8 bytes of a long enough key, shifted so that the bytes before `offset` fall out.
   if length >= 8 { return key.u64(length &- 8).bigEndian &<< UInt64(truncatingIfNeeded: (8 &- rest) &* 8) }
-  var head: UInt64 = 0
-  var i = 0
-  while i < rest {
-    head |= UInt64(key.byte(offset &+ i)) &<< UInt64(truncatingIfNeeded: 56 &- 8 &* i)
-    i &+= 1
+  return littleEndianWord(key + offset, rest).bigEndian
+}
+
+/// From 1 to 8 bytes, zero-padded.
+@inline(__always) func littleEndianWord(_ bytes: UnsafeRawPointer, _ count: Int) -> UInt64 {
+  if count >= 4 { return UInt64(bytes.u32(0)) | UInt64(bytes.u32(count &- 4)) &<< (8 &* (count &- 4)) }
+  let (middle, last) = (count &>> 1, count &- 1)
+  return UInt64(bytes.byte(0)) | UInt64(bytes.byte(middle)) &<< (8 &* middle) | UInt64(bytes.byte(last)) &<< (8 &* last)
+}
+
+/// How many of `count` bytes from `offset` on a key has in common with those at `stored`. It reads whole vectors or words
+/// that end with the last of them, so 16 bytes of the page must precede `stored`.
+@inline(__always)
+func commonLength(_ key: UnsafeRawPointer, from offset: Int, stored: UnsafeRawPointer, count: Int) -> Int {
+  let (own, last) = (key + offset, count &- 16)
+  guard offset &+ last >= 0 else {
+    @inline(__always) func common(from at: Int) -> Int {
+      let both = keyHead(key, offset &+ at, offset &+ count) ^ keyHead(stored - 8, 8 &+ at, 8 &+ count)
+      return at &+ both.leadingZeroBitCount &>> 3
+    }
+    let first = common(from: 0)
+    return min(count > 8 && first == 8 ? common(from: 8) : first, count)
   }
-  return head
+  var at = 0
+  while at < last {
+    let differing = nt_differing_16(own + at, stored + at)
+    if differing != 0 { return at &+ differing.trailingZeroBitCount }
+    at &+= 16
+  }
+  let differing = (Int(nt_differing_16(own + last, stored + last)) | 1 << 16) &>> (at &- last)
+  return at &+ differing.trailingZeroBitCount
 }
 
 /// Compares what follows the prefix of two keys whose heads are equal. Negative: `a` is smaller.
@@ -51,12 +76,16 @@ import Glibc
 /// Copies a few bytes without a call: whole words, the last of which may overlap the one before.
 @inline(__always) func copyShort(_ from: UnsafeRawPointer, to: UnsafeMutableRawPointer, _ count: Int) {
   if count > 64 { return to.copyMemory(from: from, byteCount: count) }
+  if count >= 16 {
+    // The two in the middle cover nothing new below 33 bytes.
+    let (second, third) = (min(16, count &- 16), max(0, count &- 32))
+    to.copyMemory(from: from, byteCount: 16)
+    (to + second).copyMemory(from: from + second, byteCount: 16)
+    (to + third).copyMemory(from: from + third, byteCount: 16)
+    return (to + count - 16).copyMemory(from: from + count - 16, byteCount: 16)
+  }
   if count >= 8 {
-    var i = 0
-    while i &+ 8 <= count {
-      to.setU64(i, from.u64(i))
-      i &+= 8
-    }
+    to.setU64(0, from.u64(0))
     return to.setU64(count &- 8, from.u64(count &- 8))
   }
   if count >= 4 {

@@ -1,13 +1,6 @@
-// Editing a leaf in scratch memory: insert, remove, and rewriting entries into a page with another prefix.
+// Edits a leaf in scratch memory, in place and without allocating.
 
 import Glibc
-
-/// A value as a leaf stores it: its bytes, or the 16 bytes of an overflow reference.
-struct StoredValue {
-  let bytes: UnsafeRawBufferPointer
-  let isOverflow: Bool
-  var lengthField: Int { isOverflow ? overflowFlag : bytes.count }
-}
 
 struct LeafEditor {
   let page: UnsafeMutableRawPointer
@@ -25,156 +18,122 @@ struct LeafEditor {
   var free: Int { view.header.upper - view.lower }
   var freeAfterRewrite: Int { free + view.header.garbage }
 
-  /// Inserts an entry at index `i`. The caller has checked that it fits.
-  func insert(at i: Int, head: UInt64, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
-    let n = view.count
-    let tailLength = max(0, rest - 8)
-    let upper = view.header.upper - 4 - tailLength - value.bytes.count
-    assert(i <= n && upper >= view.lower + 10)
-    // Highest part first: each move's target overlaps only what has already moved.
-    let (headAt, slotAt) = (headerSize &+ 8 &* i, LeafPage.slotOffset(i, count: n))
-    memmove(page + slotAt + 10, page + slotAt, view.lower &- slotAt)
-    memmove(page + headAt + 8, page + headAt, slotAt &- headAt)
-    page.setU64(headAt, head)
-    page.setU16(slotAt &+ 8, upper)
-    header.setCount(n + 1)
-    header.setUpper(upper)
-    writeRecord(at: upper, rest: rest, tail: tail, value: value)
+  /// Whether entry i would follow the record that was added last. That reveals each of several ascending streams.
+  func followsNewestRecord(_ i: Int) -> Bool {
+    i > 0 && view.recordOffset(i - 1, count: view.count) == view.header.upper
   }
 
-  @inline(__always)
-  fileprivate func writeRecord(at offset: Int, rest: Int, tail: UnsafeRawPointer, value: StoredValue) {
-    let tailLength = max(0, rest - 8)
-    page.setU16(offset, rest)
-    page.setU16(offset + 2, value.lengthField)
-    if tailLength > 0 { memcpy(page + offset + 4, tail, tailLength) }
-    if let source = value.bytes.baseAddress, value.bytes.count > 0 {
-      memcpy(page + offset + 4 + tailLength, source, value.bytes.count)
+  /// Inserts an entry at index `i`, given its whole key. The caller has checked that it fits.
+  func insert(at i: Int, _ key: UnsafeRawPointer, _ length: Int, value: StoredValue) {
+    let (n, prefix) = (view.count, view.prefixLength)
+    let record = view.header.upper &- 4 &- (length &- prefix) &- value.bytes.count
+    assert(i <= n && record >= view.lower + leafArrayBytes)
+    // From the caller's key: a vector load of the new record would wait for the stores that write it.
+    let own =
+      i > 0 ? Fork(of: key + prefix, shared: view.compare(key, length, to: i &- 1, pageSize: pageSize).shared) : .first
+    // The successor's fork stays if the key shares more with its predecessor.
+    if i < n, i == 0 || own.depth == view.fork(i).depth, !mutant(.successorKeepsFork) {
+      let shared = view.compare(key, length, to: i, pageSize: pageSize).shared
+      setFork(i, Fork(of: view.rest(view.recordOffset(i, count: n)), shared: shared))
     }
+    // The entry cuts each array. Highest piece first: each move's target overlaps only what has already moved.
+    let (tag, slot) = (LeafPage.tagOffset(i), LeafPage.slotOffset(i, count: n))
+    let (depth, byte) = (LeafPage.depthOffset(i, count: n), LeafPage.byteOffset(i, count: n))
+    memmove(page + byte + 6, page + byte, view.lower &- byte)
+    memmove(page + depth + 5, page + depth, byte &- depth)
+    memmove(page + slot + 4, page + slot, depth &- slot)
+    memmove(page + tag + 2, page + tag, slot &- tag)
+    page.setU16(tag, keyTag(key, length))
+    page.setU16(slot &+ 2, record)
+    header.setCount(n &+ 1)
+    header.setUpper(record)
+    page.setU16(record, length &- prefix)
+    copyShort(key + prefix, to: page + record + 4, length &- prefix)
+    writeValue(value, of: record)
+    setFork(i, own)
   }
 
   /// Overwrites entry i's value. Returns false if the stored length would change.
   func replaceInPlace(at i: Int, value: StoredValue) -> Bool {
     let record = view.recordOffset(i, count: view.count)
     guard view.storedValueLength(record) == value.bytes.count else { return false }
-    page.setU16(record + 2, value.lengthField)
-    if let source = value.bytes.baseAddress, value.bytes.count > 0 {
-      memcpy(page + record + 4 + view.tailLength(record), source, value.bytes.count)
-    }
+    writeValue(value, of: record)
     return true
   }
 
   func remove(at i: Int) {
     let n = view.count
     assert(i < n)
-    let record = view.recordOffset(i, count: n)
-    let length = view.recordLength(record)
-    if record == view.header.upper {
-      header.setUpper(record + length)
-    } else {
-      header.setGarbage(view.header.garbage + length)
+    header.setGarbage(view.header.garbage &+ view.recordLength(view.recordOffset(i, count: n)))
+    if i &+ 1 < n, i == 0 || view.fork(i).depth < view.fork(i &+ 1).depth, !mutant(.removalKeepsFork) {
+      setFork(i &+ 1, view.fork(i))
     }
-    let (headEnd, slotAt) = (headerSize &+ 8 &* i &+ 8, LeafPage.slotOffset(i, count: n))
-    memmove(page + headEnd - 8, page + headEnd, slotAt &- headEnd)
-    memmove(page + slotAt - 8, page + slotAt + 2, view.lower &- slotAt &- 2)
-    header.setCount(n - 1)
+    let (tag, slot) = (LeafPage.tagOffset(i), LeafPage.slotOffset(i, count: n))
+    let (depth, byte) = (LeafPage.depthOffset(i, count: n), LeafPage.byteOffset(i, count: n))
+    memmove(page + tag, page + tag + 2, slot &- tag &- 2)
+    memmove(page + slot - 2, page + slot + 2, depth &- slot &- 2)
+    memmove(page + depth - 4, page + depth + 1, byte &- depth &- 1)
+    memmove(page + byte - 5, page + byte + 1, view.lower &- byte &- 1)
+    header.setCount(n &- 1)
   }
-}
 
-/// Writes entries in order into a formatted, empty leaf. Their number must be known in advance, because the slots
-/// follow the heads.
-struct LeafBuilder {
-  let page: UnsafeMutableRawPointer
-  let count: Int
-  let prefixLength: Int
-  private(set) var written = 0
-  private var upper: Int
-  private let pageSize: Int
+  @inline(__always) private func writeValue(_ value: StoredValue, of record: Int) {
+    page.setU16(record &+ 2, value.lengthField)
+    guard let source = value.bytes.baseAddress else { return }
+    copyShort(source, to: page + view.valueOffset(record), value.bytes.count)
+  }
 
-  init(
-    _ page: UnsafeMutableRawPointer, pageSize: Int, count: Int, prefix: UnsafeRawPointer, prefixLength: Int
-  ) {
-    self.page = page
-    self.pageSize = pageSize
-    self.count = count
-    self.prefixLength = prefixLength
-    upper = pageSize
-    memcpy(page + LeafPage.prefixOffset(count: count), prefix, prefixLength)
-    let header = MutablePageHeader(page)
-    header.setCount(count)
-    header.setPrefixLength(prefixLength)
+  /// Sets entry i's fork from its record and its predecessor's.
+  @inline(__always) func deriveFork(_ i: Int) {
+    guard i > 0 else { return setFork(0, .first) }
+    let record = view.recordOffset(i, count: view.count)
+    setFork(
+      i, Fork(of: view.rest(record), shared: view.sharedRest(view.recordOffset(i &- 1, count: view.count), record)))
+  }
+
+  @inline(__always) private func setFork(_ i: Int, _ fork: Fork) {
+    let n = view.count
+    page.storeBytes(
+      of: UInt8(truncatingIfNeeded: fork.depth), toByteOffset: LeafPage.depthOffset(i, count: n), as: UInt8.self)
+    page.storeBytes(of: fork.byte, toByteOffset: LeafPage.byteOffset(i, count: n), as: UInt8.self)
+  }
+
+  /// Sorts the records by the first 6 bits of their tags, which is as exact as a prefetch, and drops the garbage. `buffer`
+  /// holds a page.
+  func arrange(buffer: UnsafeMutableRawPointer) {
+    let (n, old, upper) = (view.count, LeafPage(buffer), view.header.upper)
+    let (page, tags, slots) = (page, UnsafeRawPointer(page) + headerSize, page + LeafPage.slotOffset(0, count: n))
+    memcpy(buffer + upper, page + upper, pageSize &- upper)
+    var ends = InlineArray<64, Int32>(repeating: 0)
+    for i in 0..<n {
+      ends[tags.u16(2 &* i) &>> 10] &+= Int32(truncatingIfNeeded: old.recordLength(UnsafeRawPointer(slots).u16(2 &* i)))
+    }
+    var start = Int32(truncatingIfNeeded: pageSize)
+    for bucket in ends.indices.reversed() { start &-= exchange(&ends[bucket], with: start) }
+    for i in 0..<n {
+      let (bucket, record) = (tags.u16(2 &* i) &>> 10, UnsafeRawPointer(slots).u16(2 &* i))
+      let length = old.recordLength(record)
+      let place = Int(ends[bucket]) &- length
+      ends[bucket] = Int32(truncatingIfNeeded: place)
+      slots.setU16(2 &* i, place)
+      copyShort(old.page + record, to: page + place, length)
+    }
+    header.setUpper(Int(start))
     header.setGarbage(0)
-    header.setUpper(upper)
+    header.setArrangedBytes(pageSize &- Int(start))
   }
-
-  /// Adds an entry whose whole key is given.
-  @inline(__always) mutating func append(key: UnsafeRawPointer, length: Int, value: StoredValue) {
-    let rest = length &- prefixLength
-    upper &-= 4 &+ max(0, rest &- 8) &+ value.bytes.count
-    assert(written < count && rest >= 0 && upper >= LeafPage.prefixOffset(count: count) + prefixLength)
-    page.setU64(headerSize &+ 8 &* written, keyHead(key, prefixLength, length))
-    page.setU16(LeafPage.slotOffset(written, count: count), upper)
-    LeafEditor(page, pageSize: pageSize).writeRecord(at: upper, rest: rest, tail: key + prefixLength + 8, value: value)
-    written &+= 1
-    MutablePageHeader(page).setUpper(upper)
-  }
-
-  /// Adds entries [from, to) of another leaf. `buffer` must hold any key plus 8 bytes.
-  mutating func append(_ source: LeafPage, from: Int, to: Int, buffer: UnsafeMutableRawPointer) {
-    guard source.prefixLength != prefixLength else { return copy(source, from: from, to: to) }
-    let (n, oldPrefix) = (source.count, source.prefixLength)
-    buffer.copyMemory(from: source.prefix, byteCount: oldPrefix)
-    for i in from..<to {
-      let record = source.recordOffset(i, count: n)
-      let stored = UnsafeRawBufferPointer(
-        start: source.page + record + 4 + source.tailLength(record), count: source.storedValueLength(record))
-      append(
-        key: buffer, length: oldPrefix &+ source.copyRest(i, to: buffer + oldPrefix, count: n),
-        value: StoredValue(bytes: stored, isOverflow: source.isOverflow(record)))
-    }
-  }
-
-  /// With an equal prefix, heads and records stay as they are. Adjacent records move in one copy.
-  private mutating func copy(_ source: LeafPage, from: Int, to: Int) {
-    assert(written + to - from <= count)
-    memcpy(page + headerSize + 8 * written, source.page + headerSize + 8 * from, 8 * (to - from))
-    let (n, page, slots) = (source.count, page, page + LeafPage.slotOffset(written - from, count: count))
-    var (upper, start, end) = (upper, 0, 0)
-    for i in from..<to {
-      let record = source.recordOffset(i, count: n)
-      let length = source.recordLength(record)
-      if record &+ length != start {
-        memcpy(page + upper, source.page + start, end &- start)
-        end = record &+ length
-      }
-      (start, upper) = (record, upper &- length)
-      slots.setU16(2 &* i, upper)
-    }
-    assert(upper >= LeafPage.prefixOffset(count: count) + prefixLength)
-    memcpy(page + upper, source.page + start, end &- start)
-    (self.upper, written) = (upper, written + to - from)
-    MutablePageHeader(page).setUpper(upper)
-  }
-
 }
 
-/// An entry's weight is the bytes that it takes in a leaf. Weights exclude the leaf's prefix.
 extension LeafPage {
-  /// Of all entries. Reads only the header.
-  @inline(__always) func weight(pageSize: Int) -> Int { 10 &* count &+ pageSize &- header.upper &- header.garbage }
+  /// Whether the leaf is to be arranged before it is written. A large batch thus sorts each leaf once, and a leaf of many
+  /// small records is not sorted for each one.
+  @inline(__always) func needsArranging(pageSize: Int) -> Bool {
+    pageSize &- header.upper &- arrangedBytes > pageSize &>> 5 && !mutant(.leavesNotArranged)
+  }
 
-  @inline(__always) func weight(of i: Int) -> Int { 10 &+ recordLength(recordOffset(i, count: count)) }
-
-  /// Of entries [from, to) in a page with that prefix.
-  func weight(from: Int, to: Int, prefixLength newPrefix: Int, pageSize: Int) -> Int {
-    let (n, shift) = (count, prefixLength - newPrefix)
-    func sum(_ entries: Range<Int>) -> Int {
-      entries.reduce(0) { total, i in
-        let record = recordOffset(i, count: n)
-        return total &+ leafEntryOverhead &+ max(0, page.u16(record) &+ shift &- 8) &+ storedValueLength(record)
-      }
-    }
-    // Each record is a likely cache miss, so read the smaller part.
-    return shift == 0 && 2 * (to - from) > n ? weight(pageSize: pageSize) - sum(0..<from) - sum(to..<n) : sum(from..<to)
+  /// What the parent records of the leaf as it is written.
+  @inline(__always) func summary(pageSize: Int) -> LeafSummary {
+    let bytes = needsArranging(pageSize: pageSize) ? pageSize &- header.upper &- header.garbage : arrangedBytes
+    return LeafSummary(count: count, size: (64 &* bytes &+ pageSize / 2) &>> pageSize.trailingZeroBitCount)
   }
 }

@@ -2,7 +2,8 @@
 //
 // A checksum shows only that a page is as it was written, not who wrote it or when: files get copied, disks lose
 // writes, and a CRC can be forged. So every length, count and offset is verified before a writer follows it. A page that
-// passes can be edited without checks: its lengths are valid, nothing overlaps, and its keys ascend. Readers check the
+// passes can be edited without checks: its lengths are valid, nothing overlaps, its keys ascend, and their tags and forks
+// are right. Readers check the
 // bounds of each record that they use, and so can do with less: see `LeafChecks`.
 
 import Glibc
@@ -36,27 +37,39 @@ extension PageGeometry {
   }
 
   private func fault(in leaf: LeafPage, _ room: inout Occupancy) -> CorruptionReason? {
-    let page = leaf.page
-    let upper = leaf.header.upper
-    let n = leaf.count
-    let prefix = leaf.prefixLength
-    var previous = SortedKey(head: 0, rest: -1, tail: page)
+    let (n, prefix) = (leaf.count, leaf.prefixLength)
     let (restMax, sizeMax) = (storedKeyMax &- prefix, entryMax &- leafEntryOverhead &- prefix)
-    for i in 0..<n {
-      let record = leaf.recordOffset(i, count: n)
-      guard _fastPath(record <= pageSize &- 4) else { return .bounds }
-      let (rest, stored) = (page.u16(record), leaf.storedValueLength(record))
-      let end = record &+ max(rest, 8) &- 4 &+ stored
-      // One test for all: no difference is negative.
-      guard _fastPath((pageSize &- end) | (restMax &- rest) | (sizeMax &- rest &- stored) >= 0) else { return .bounds }
-      room.take(record, end)
-      let key = SortedKey(head: leaf.head(i), rest: rest, tail: page + record + 4)
-      guard _fastPath(key.isPadded), _fastPath(previous < key) else { return .order }
-      previous = key
+    return withUnsafeTemporaryAllocation(byteCount: storedKeyMax, alignment: 16) { buffer in
+      // The buffer is not empty.
+      let key = buffer.baseAddress.unsafelyUnwrapped
+      copyShort(leaf.prefix, to: key, prefix)
+      var (previous, areDerived) = (0, true)
+      for i in 0..<n {
+        let record = leaf.recordOffset(i, count: n)
+        guard leaf.isKeyInside(record, pageSize: pageSize) else { return .bounds }
+        let (rest, stored) = (leaf.restLength(record), leaf.storedValueLength(record))
+        let end = record &+ 4 &+ rest &+ stored
+        // One test for all: no difference is negative.
+        guard
+          _fastPath((pageSize &- end) | (restMax &- rest) | (sizeMax &- rest &- stored) | (prefix &+ rest &- 1) >= 0)
+        else { return .bounds }
+        room.take(record, end)
+        copyShort(leaf.rest(record), to: key + prefix, rest)
+        var fork = Fork.first
+        if i > 0 {
+          let shared = leaf.sharedRest(previous, record)
+          guard _fastPath(shared < rest),
+            shared == leaf.restLength(previous) || leaf.rest(previous).byte(shared) < leaf.rest(record).byte(shared)
+          else { return .order }
+          fork = Fork(of: leaf.rest(record), shared: shared)
+        }
+        if _slowPath(fork != leaf.fork(i) || keyTag(key, prefix &+ rest) != leaf.tag(i)) { areDerived = false }
+        previous = record
+      }
+      let upper = leaf.header.upper
+      guard room.isDisjoint(from: upper), room.taken &+ leaf.header.garbage == pageSize &- upper else { return .bounds }
+      return areDerived || mutant(.tagsUnchecked) ? nil : .tag
     }
-    // Only the first key could be empty.
-    guard n == 0 || leaf.keyLength(0) > 0, room.isDisjoint(from: upper) else { return .bounds }
-    return room.taken &+ leaf.header.garbage == pageSize &- upper ? nil : .bounds
   }
 
   private func fault(in branch: BranchPage, level: Int, _ room: inout Occupancy) -> CorruptionReason? {
@@ -89,7 +102,7 @@ extension PageGeometry {
   }
 }
 
-/// A stored key without the page's prefix. `tail` is read only if both compared keys have one.
+/// A separator without the page's prefix. `tail` is read only if both compared keys have one.
 private struct SortedKey {
   let head: UInt64
   let rest: Int
@@ -111,29 +124,20 @@ private struct Occupancy {
   /// A bit for each offset, including the page's end.
   let words: UnsafeMutableBufferPointer<UInt64>
   private(set) var taken = 0
-  /// The last start is flipped late, because the next record often ends there and would flip it back.
-  private var lastStart = 0
 
-  init(words: UnsafeMutableBufferPointer<UInt64>) {
-    self.words = words
-    flip(lastStart)
-  }
+  init(words: UnsafeMutableBufferPointer<UInt64>) { self.words = words }
 
   @inline(__always) private func flip(_ offset: Int) { words[offset &>> 6] ^= 1 &<< UInt64(truncatingIfNeeded: offset) }
 
   /// The range must be nonempty and inside the page.
   @inline(__always) mutating func take(_ start: Int, _ end: Int) {
     taken &+= end &- start
-    if end != lastStart {
-      flip(lastStart)
-      flip(end)
-    }
-    lastStart = start
+    flip(start)
+    flip(end)
   }
 
-  /// Whether no ranges overlap or begin before `lowest`. Call it once, after the last `take`.
+  /// Whether no ranges overlap or begin before `lowest`.
   @inline(__always) func isDisjoint(from lowest: Int) -> Bool {
-    flip(lastStart)
     var covered = 0
     for index in words.indices {
       var bits = words[index]

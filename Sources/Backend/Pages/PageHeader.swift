@@ -7,7 +7,10 @@
 //  20  u16  count: entries of a leaf, separators of a branch
 //  22  u16  prefix length
 //  24  u32  upper: records or tails begin here and reach to the page's end
-//  28  u32  garbage: dead bytes above `upper`, reclaimed when the page is rewritten
+//  28  u16  garbage: dead bytes above `upper`, reclaimed when the page is rewritten
+//  30  u16  of a leaf: `LeafPage.arrangedBytes`
+//
+// A bitmap page of a wide group has its group's number at 28, as u32.
 //
 // All integers are little-endian: native order on every machine we run on.
 
@@ -65,7 +68,8 @@ struct PageHeader {
   @inline(__always) var count: Int { page.u16(20) }
   @inline(__always) var prefixLength: Int { page.u16(22) }
   @inline(__always) var upper: Int { Int(page.u32(24)) }
-  @inline(__always) var garbage: Int { Int(page.u32(28)) }
+  @inline(__always) var garbage: Int { page.u16(28) }
+  var wideGroup: Int { Int(page.u32(28)) }
   /// Type and level in one load: `kind(level:)` of what the descent expects.
   @inline(__always) var kind: Int { page.u16(16) }
 
@@ -103,7 +107,9 @@ struct MutablePageHeader {
   @inline(__always) func setCount(_ count: Int) { page.setU16(20, count) }
   @inline(__always) func setPrefixLength(_ length: Int) { page.setU16(22, length) }
   @inline(__always) func setUpper(_ upper: Int) { page.setU32(24, UInt32(truncatingIfNeeded: upper)) }
-  @inline(__always) func setGarbage(_ bytes: Int) { page.setU32(28, UInt32(truncatingIfNeeded: bytes)) }
+  @inline(__always) func setGarbage(_ bytes: Int) { page.setU16(28, bytes) }
+  @inline(__always) func setArrangedBytes(_ bytes: Int) { page.setU16(30, bytes) }
+  func setWideGroup(_ group: Int) { page.setU32(28, UInt32(group)) }
   func seal(pageSize: Int, fetching next: UnsafeRawPointer? = nil) {
     page.setU32(0, PageHeader(page).checksum(pageSize: pageSize, fetching: next))
   }
@@ -113,7 +119,7 @@ struct MutablePageHeader {
 ///
 /// `entryMax` guarantees that a split succeeds. Let U be the page size without the header. A full page's entries and
 /// one new entry take at most U + entryMax bytes. Halving them by size leaves at most U/2 + entryMax in one half. That
-/// half must fit together with the longest prefix, and with the 8 bytes that lengthening the prefix may cost.
+/// half must fit together with the longest prefix.
 package struct PageGeometry: Sendable {
   package let pageSize: Int
   package let shift: UInt64
@@ -143,7 +149,7 @@ package struct PageGeometry: Sendable {
     shift = UInt64(pageSize.trailingZeroBitCount)
     keyMax = Self.keyMax(pageSize: pageSize)
     prefixMax = pageSize / 8
-    entryMax = (pageSize - headerSize) / 2 - prefixMax - 8
+    entryMax = (pageSize - headerSize) / 2 - prefixMax
   }
 
   @inline(__always) static func keyMax(pageSize: Int) -> Int { pageSize &>> 2 &- 24 }

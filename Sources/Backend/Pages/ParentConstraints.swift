@@ -45,11 +45,10 @@ extension PageGeometry {
     /// The sign of the fence key minus key i.
     @inline(__always) func compare(_ fence: UnsafeRawBufferPointer, to i: Int) -> Int {
       guard let bytes = fence.baseAddress else { return -1 }
-      let head = keyHead(bytes, prefix, fence.count)
-      let own = level == 0 ? LeafPage(page).head(i) : BranchPage(page).head(i, count: count)
+      guard level > 0 else { return LeafPage(page).compare(bytes, fence.count, to: i, pageSize: pageSize).order }
+      let (head, own) = (keyHead(bytes, prefix, fence.count), BranchPage(page).head(i, count: count))
       guard head == own else { return head < own ? -1 : 1 }
-      guard level == 0 else { return BranchPage(page).compare(i, bytes, fence.count, pageSize: pageSize) }
-      return LeafPage(page).compare(i, bytes, fence.count, prefix: prefix, count: count, pageSize: pageSize)
+      return BranchPage(page).compare(i, bytes, fence.count, pageSize: pageSize)
     }
     // A leaf's key may equal its lower fence key, but a separator may not.
     if let low = place.low, compare(low, to: 0) >= (level == 0 ? 1 : 0) { return false }

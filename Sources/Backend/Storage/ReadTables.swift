@@ -5,9 +5,6 @@
 struct ReadTables {
   /// Nil if `DatabaseOptions.verifiesReads` is off.
   let verified: VerifiedPages?
-  let hints: RecordHints?
-  /// See `SeekHints`.
-  let seekHints: RecordHints?
   private let shift: UInt64
 
   /// `newest`: the transaction that the database was opened at.
@@ -16,22 +13,12 @@ struct ReadTables {
   {
     shift = geometry.shift
     verified = options.verifiesReads ? try VerifiedPages(pages: fileSize >> shift, of: pagesMax, newest: newest) : nil
-    let (hasHints, hasRoom) = (options.usesRecordHints, options.reservesAhead)
-    hints = hasHints && (hasRoom || RecordHints.suit(fileSize: fileSize)) ? RecordHints(fileSize: fileSize) : nil
-    seekHints =
-      hints != nil && (hasRoom || RecordHints.suit(fileSize: fileSize / 2)) ? RecordHints(fileSize: fileSize) : nil
   }
 
   /// Must succeed before a snapshot can refer to the pages of a grown file. Any thread may call it.
   func cover(fileSize: UInt64) throws(DatabaseError) {
     if !mutant(.grownFileNotCovered) { try verified?.cover(pages: fileSize >> shift) }
-    hints?.cover(fileSize: fileSize)
-    seekHints?.cover(fileSize: fileSize)
   }
 
-  func free() {
-    verified?.free()
-    hints?.free()
-    seekHints?.free()
-  }
+  func free() { verified?.free() }
 }

@@ -71,9 +71,9 @@ extension TreeView {
     let (leaf, index) = try entry(at: rank)
     let record = leaf.recordOffset(index, count: leaf.count)
     guard leaf.isRecordInside(record, pageSize: source.pageSize), leaf.keyLength(index) > source.keyMax,
-      leaf.tailLength(record) >= labelSize
+      leaf.restLength(record) >= labelSize
     else { throw source.boundsError(leaf.page) }
-    let label = leaf.page.u64(record + 4 + leaf.tailLength(record) - labelSize).bigEndian
+    let label = leaf.page.u64(leaf.valueOffset(record) - labelSize).bigEndian
     let (rest, value) = try source.splitLong(try source.value(of: leaf, index), leaf)
     return LongEntry(label: label, rest: rest, value: value)
   }

@@ -12,7 +12,7 @@ extension PageSource {
 
   @inline(never)
   func verify(child i: Int, of branch: BranchPage, level: Int, _ verified: VerifiedPages) throws(DatabaseError) {
-    prefetch(lines: 0..<16, of: address(branch.child(i)))
+    prefetchHeader(branch.child(i))
     branch.prefetchFences(of: i, pageSize: pageSize)
     if isCold, awaitFirstUse(of: branch.child(i), isBranch: level > 0), level > 0 { requestSiblings(of: i, in: branch) }
     try verify(branch.child(i), level: level, verified) { branch.fault(ofChild: i, $0, PageGeometry(known: pageSize)) }
@@ -30,25 +30,19 @@ extension PageSource {
       }
     }
     probe(id)
-    // Fetching the page from memory takes longer than all checks. So the checksum comes last, and the others run meanwhile.
+    // Fetching the page from memory takes longer than all checks. Loads overlap their misses better than the checksum's
+    // own do, and some processors drop prefetch instructions.
     let (page, header) = (address(id), PageHeader(address(id)))
-    prefetch(lines: 16..<40, of: page)
+    for line in stride(from: 0, to: pageSize, by: 512) { for i in 0..<8 { nt_touch(page + line + 64 &* i) } }
     guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
     let (geometry, checks) = (PageGeometry(known: pageSize), level == 0 ? verified.checks : .entries)
     let own = checks == .page ? geometry.fault(inEndsOf: LeafPage(page)) : geometry.fault(in: page, level: level)
-    prefetch(lines: 40..<52, of: page)
     let reason = own ?? fault(page)
-    prefetch(lines: 52..<64, of: page)
     guard header.checksum(pageSize: pageSize) == header.crc else { throw .corrupt(page: id, reason: .checksum) }
     // The pages that this process has written are already marked.
     guard header.transaction <= verified.newest else { throw .corrupt(page: id, reason: .transaction) }
     if let reason { throw .corrupt(page: id, reason: reason) }
     verified.insert(id, passed: checks)
-  }
-
-  /// More lines at once would fill the CPU's miss buffers and stall.
-  @inline(__always) private func prefetch(lines: Range<Int>, of page: UnsafeRawPointer) {
-    if 64 &* lines.lowerBound < pageSize { for line in lines { nt_prefetch(page + 64 &* line) } }
   }
 
   @inline(never) func verify(

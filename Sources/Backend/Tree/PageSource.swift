@@ -101,7 +101,7 @@ struct PageSource {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
     let record = leaf.recordOffset(i, count: leaf.count)
     guard _fastPath(record <= pageSize &- 4) else { throw boundsError(leaf.page) }
-    let start = record &+ 4 &+ leaf.tailLength(record)
+    let start = leaf.valueOffset(record)
     let field = leaf.page.u16(record &+ 2)
     if _fastPath(field & overflowFlag == 0) {
       guard _fastPath(start &+ field <= pageSize) else { throw boundsError(leaf.page) }

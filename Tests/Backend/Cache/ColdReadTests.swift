@@ -214,10 +214,13 @@ import Testing
     let file = try ColdFile(count: 1, size: 1)
     try file.with { database in
       #expect(try !mappingFlags(at: database.store.base).contains("rr"))
-      try database.withTree { #expect($0.guessesChildren) }
+      try database.withTree { #expect(!$0.source.isLargerThanMemory) }
       try database.write { try $0.put(TreeID(0), [1], [UInt8](repeating: 1, count: 4 << 20)) }
       #expect(try mappingFlags(at: database.store.base).contains("rr") && database.isLargerThanMemory)
-      try database.withTree { #expect(!$0.guessesChildren) }
+      try database.withTree { tree in
+        _ = try tree.value([2])
+        #expect(tree.source.isLargerThanMemory && tree.finger?.pointee.touchesAhead == false)
+      }
     }
   }
 

@@ -20,18 +20,6 @@ struct PageRequestTests {
     }
   }
 
-  @Test func aColdReaderNeitherFollowsNorLearnsHints() throws {
-    let patient = try Patient(pageSize: 512)
-    let keys = Array(patient.entries.keys)
-    for isCold in [true, false] {
-      try patient.copy().open().withTree(isCold: isCold) { tree in
-        for key in keys + keys { _ = try tree.value(key) }
-        _ = try tree.values(keys)
-        #expect(tree.hintWords.allSatisfy { $0 == 0 } == isCold)
-      }
-    }
-  }
-
   @Test(arguments: [true, false], seeds(4))
   func coldAndWarmReadersGetTheSameResultsAndErrors(verifiesReads: Bool, seed: UInt64) throws {
     let intact = try Patient(pageSize: 512, count: 2_000)
@@ -63,8 +51,7 @@ struct PageRequestTests {
   {
     var outcomes: [Outcome] = []
     var options = options(pageSize: patient.pageSize)
-    // In a corrupt page that is not verified, a hint can find what a search does not.
-    (options.verifiesReads, options.usesRecordHints) = (verifiesReads, false)
+    options.verifiesReads = verifiesReads
     try Database(store: patient.copy().store, path: "patient", options: options).withTree { tree in
       func record(_ body: (inout [[UInt8]?]) throws -> Void) {
         var outcome = Outcome()

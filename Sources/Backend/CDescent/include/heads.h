@@ -1,4 +1,4 @@
-// Searches a page's key heads: ascending 64-bit integers, one for each entry (layouts: Sources/Backend/Pages). Counting
+// Searches a branch's key heads: ascending 64-bit integers, one for each separator (layout: `BranchPage`). Counting
 // the heads below a target takes one comparison each and no unpredictable branch. AVX2 compares four at a time, and
 // NEON two.
 //
@@ -38,12 +38,15 @@ NT_VECTOR NT_INLINE __m256i nt_below_4(const uint64_t *_Nonnull heads, uint64_t 
 }
 
 NT_VECTOR NT_INLINE size_t nt_count_below_vector(const uint64_t *_Nonnull heads, size_t count, uint64_t target) {
-  // Two bytes for each head. Packing works within each half of a register, so a permutation restores the order.
-  const __m256i packed = _mm256_packs_epi32(
+  // Two bytes for each head. Packing works within each half of a register. Restoring the order would take longer than
+  // the comparisons, so the mask of the first `count` heads has that order too.
+  static const uint32_t first[17] = {
+      0, 0x3, 0xf, 0x3000f, 0xf000f, 0xf003f, 0xf00ff, 0x3f00ff, 0xff00ff, 0xff03ff, 0xff0fff, 0x3ff0fff, 0xfff0fff,
+      0xfff3fff, 0xfffffff, 0x3fffffff, 0xffffffff};
+  const __m256i below = _mm256_packs_epi32(
       _mm256_packs_epi32(nt_below_4(heads, target), nt_below_4(heads + 4, target)),
       _mm256_packs_epi32(nt_below_4(heads + 8, target), nt_below_4(heads + 12, target)));
-  const __m256i below = _mm256_permutevar8x32_epi32(packed, _mm256_setr_epi32(0, 4, 1, 5, 2, 6, 3, 7));
-  return (size_t)_mm_popcnt_u32(_bzhi_u32((unsigned)_mm256_movemask_epi8(below), 2 * (unsigned)count)) / 2;
+  return (size_t)_mm_popcnt_u32((unsigned)_mm256_movemask_epi8(below) & first[count]) / 2;
 }
 #else
 #define NT_VECTOR
@@ -82,10 +85,10 @@ NT_VECTOR static inline size_t nt_search_heads_vector(const void *_Nonnull heads
   return nt_search_with(nt_count_below_vector, heads, n, target);
 }
 
-/// How many of n heads are smaller than `target`: those of a leaf, or a branch's samples or one of its blocks.
+/// How many of n heads are smaller than `target`: a branch's samples, or one of its blocks.
 ///
-/// This reads up to 16 heads, or n + 7 if that is more. They lie inside the page if it has at least 512 bytes, a branch
-/// of n separators has at least `13 n + 128`, and a leaf has space for its heads and their 2-byte slots.
+/// This reads up to 16 heads, or n + 7 if that is more. They lie inside the page if it has at least 512 bytes, and a
+/// branch of n separators has at least `13 n + 128`.
 static inline size_t nt_search_heads(const void *_Nonnull heads, size_t n, uint64_t target) {
   return nt_has_vectors() ? nt_search_heads_vector(heads, n, target) : nt_search_heads_scalar(heads, n, target);
 }

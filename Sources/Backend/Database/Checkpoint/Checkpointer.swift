@@ -82,7 +82,7 @@ final class Checkpointer: @unchecked Sendable {
       header.format(
         id: PageID(id), transaction: work.meta.transaction, level: 0, tree: 0, pageSize: pageSize)
       page.storeBytes(of: PageType.bitmap.rawValue, toByteOffset: 16, as: UInt8.self)
-      if group.group >= layout.firstWide ?? .max { header.setGarbage(group.group) }
+      if group.group >= layout.firstWide ?? .max { header.setWideGroup(group.group) }
       group.words.withUnsafeBytes { words in
         guard let source = words.baseAddress else { return }
         memcpy(page + headerSize, source, min(words.count, pageSize - headerSize))

@@ -193,7 +193,6 @@ package struct ReaderHandle {
   private let table: Unmanaged<ReaderTable>
   private let usesMembarrier: Bool
   private let verified: VerifiedPages?
-  private let hints: RecordHints?
   private let meter: MissMeter
   private let fingers: Fingers
   private let shared: UnsafeMutablePointer<SharedPin>?
@@ -203,8 +202,7 @@ package struct ReaderHandle {
     table: ReaderTable, index: Int, slot: UnsafeMutablePointer<Atomic<UInt64>>, geometry: PageGeometry,
     tables: ReadTables, checks: LeafChecks, cache: PageCache?, pathWatch: PathWatch?
   ) {
-    (verified, hints, meter) = (tables.verified?.with(checks), tables.hints, MissMeter(cache))
-    fingers = Fingers(meter, seekHints: tables.seekHints)
+    (verified, meter, fingers) = (tables.verified?.with(checks), MissMeter(cache), Fingers())
     self.slot = slot
     published = table.published
     shift = geometry.shift
@@ -262,7 +260,7 @@ package struct ReaderHandle {
   func view(of snapshot: SnapshotPointer) -> SnapshotView {
     SnapshotView(
       snapshot: snapshot, base: snapshot.pointee.base.unsafelyUnwrapped, shift: shift, pageSize: pageSize,
-      verified: verified, hints: hints, meter: meter, fingers: fingers)
+      verified: verified, meter: meter, fingers: fingers)
   }
 
   /// Ends the pin, after which the view's pages may be reused. The last pin of a closed database closes the file

@@ -100,7 +100,6 @@ package struct SnapshotView {
   let shift: UInt64
   let pageSize: Int
   var verified: VerifiedPages?
-  let hints: RecordHints?
   let meter: MissMeter
   var fingers: Fingers?
 
@@ -159,7 +158,7 @@ package struct SnapshotView {
     TreeView(
       source: source,
       root: Int(id.raw) < treesMax ? snapshot.pointee.roots[Int(id.raw)] : .empty,
-      hints: Int(id.raw) < treesMax ? hints : nil, finger: fingers?.finger(of: id, packedID: packedID), id: id)
+      finger: fingers?.finger(of: id, packedID: packedID), id: id)
   }
 }
 

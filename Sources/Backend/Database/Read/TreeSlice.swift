@@ -29,7 +29,7 @@ package struct TreeSlice {
   @inline(never)
   private static func slowAttempt(_ key: UnsafeRawPointer, _ count: Int, _ slice: UnsafePointer<TreeSlice>) -> Attempt {
     let key = UnsafeRawBufferPointer(start: key, count: max(0, min(count, longKeyMax)))
-    let result = slice.pointee.view.prepareAndGet(key) ?? slice.pointee.view.countedGet(key)
+    let result = slice.pointee.view.slowGet(key)
     return (result.start, result.count)
   }
 

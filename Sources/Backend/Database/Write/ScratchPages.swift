@@ -13,6 +13,8 @@ final class ScratchPages {
   }
 
   let pageSize: Int
+  /// For `LeafEditor.arrange`.
+  private let buffer: UnsafeMutableRawPointer
   @exclusivity(unchecked) private var memory: ScratchMemory
   @inline(__always) private var table: UnsafeMutablePointer<UnsafeMutableRawPointer> { memory.table }
   /// The latest spill, with its pages and runs. Their memory is reused after `endSpill`.
@@ -46,6 +48,7 @@ final class ScratchPages {
 
   init(pageSize: Int, usesHugePages: Bool) {
     self.pageSize = pageSize
+    buffer = .allocate(byteCount: pageSize, alignment: 64)
     memory = ScratchMemory(pageSize: pageSize, usesHugePages: usesHugePages)
   }
 
@@ -53,6 +56,7 @@ final class ScratchPages {
     for run in overflows.values { run.memory.deallocate() }
     for run in spilledOverflows.values { run.memory.deallocate() }
     memory.free()
+    buffer.deallocate()
   }
 
   /// Whether that many calls of `allocate` need no more memory.
@@ -179,14 +183,26 @@ final class ScratchPages {
         let page = table[index]
         MutablePageHeader(page).setID(number[index])
         if PageHeader(page).level > 0 {
-          BranchEditor(page, pageSize: pageSize).renumberScratchChildren { number[Int($0 & ~dirtyBit)] }
+          let branch = BranchEditor(page, pageSize: pageSize)
+          branch.forEachScratchChild { i in
+            let child = Int(branch.view.child(i) & ~dirtyBit)
+            branch.adopt(i, as: number[child], table[child])
+          }
         }
         let next = used > Self.cachedPages && index + 1 < used ? table[index + 1] : nil
-        MutablePageHeader(page).seal(pageSize: pageSize, fetching: next)
+        seal(page, fetching: next)
         body(number[index], page)
       }
     }
   }
+
+  /// The last change of a page before it is written.
+  @inline(__always) private func seal(_ page: UnsafeMutableRawPointer, fetching next: UnsafeRawPointer?) {
+    let leaf = LeafEditor(page, pageSize: pageSize)
+    if leaf.view.header.level == 0, leaf.view.needsArranging(pageSize: pageSize) { leaf.arrange(buffer: buffer) }
+    MutablePageHeader(page).seal(pageSize: pageSize, fetching: next)
+  }
+
   /// Numbers given by the last `seal`, by index.
   @exclusivity(unchecked) private var number: [PageID] = []
   func numberAfterSeal(_ id: PageID) -> PageID { id & dirtyBit != 0 ? number[Int(id & ~dirtyBit)] : id }
@@ -226,7 +242,7 @@ final class ScratchPages {
     for (i, id) in ids.enumerated() {
       inUse[Int(id & ~dirtyBit)] = false
       MutablePageHeader(self[id]).setID(numbers[i])
-      MutablePageHeader(self[id]).seal(pageSize: pageSize, fetching: i + 1 < ids.count ? self[ids[i + 1]] : nil)
+      seal(self[id], fetching: i + 1 < ids.count ? self[ids[i + 1]] : nil)
       body(numbers[i], self[id])
     }
   }

@@ -39,7 +39,7 @@ struct SpillSweep {
         let child = branch.view.child(hand[level])
         if child & dirtyBit != 0 {
           if let number = visit(child, numbers, scratch, &chosen) {
-            branch.setChild(hand[level], number)
+            branch.adopt(hand[level], as: number, scratch[child])
           } else {
             isClean = false
           }

@@ -70,24 +70,16 @@ extension WriteBatch {
     let prefix = leaf.view.prefixLength
     let length = key.count
     let n = leaf.view.count
-    guard n > 0, let bytes = key.baseAddress, length >= max(1, prefix), length <= geometry.keyMax,
-      equalBytes(leaf.view.prefix, bytes, prefix)
-    else { return .unknown }
-    let head = keyHead(bytes, prefix, length)
-    let last = leaf.view.head(n - 1)
-    guard
-      mutant(.appendsUnsorted) || head > last
-        || head == last
-          && leaf.view.compare(n - 1, bytes, length, prefix: prefix, count: n, pageSize: geometry.pageSize) > 0
+    guard n > 0, let bytes = key.baseAddress, 1...geometry.keyMax ~= length, leaf.view.hasPrefix(of: bytes, length)
+    else {
+      return .unknown
+    }
+    guard leaf.view.compare(bytes, length, to: n - 1, pageSize: geometry.pageSize).order > 0 || mutant(.appendsUnsorted)
     else { return .isNotAfterLast }
-    let rest = length - prefix
-    let tail = max(0, rest - 8)
-    guard leafEntryOverhead + length + value.count <= geometry.entryMax,
-      leaf.free >= leafEntryOverhead + tail + value.count
+    guard isInline(keyLength: length, valueLength: value.count),
+      leaf.free >= leafEntryOverhead + length - prefix + value.count
     else { return .isAfterLast }
-    leaf.insert(
-      at: n, head: head, rest: rest, tail: bytes + (length - tail),
-      value: StoredValue(bytes: value, isOverflow: isOverflow))
+    leaf.insert(at: n, bytes, length, value: StoredValue(bytes: value, isOverflow: isOverflow))
     addLive(position.tree, +1, along: descent.appendPath, depth: Int(catalog.roots[Int(position.tree.raw)].level))
     descent.noteInsert(leaf: position.id, index: n)
     changed()

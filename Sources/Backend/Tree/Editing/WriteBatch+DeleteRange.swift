@@ -190,8 +190,8 @@ extension WriteBatch {
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: n - gap.count, prefix: old.prefix,
       prefixLength: old.prefixLength)
-    builder.append(old, from: 0, to: gap.lowerBound, buffer: buffers.entry)
-    builder.append(old, from: gap.upperBound, to: n, buffer: buffers.entry)
+    builder.append(old, from: 0, to: gap.lowerBound)
+    builder.append(old, from: gap.upperBound, to: n)
   }
 
   /// Removes the children on one side of a path, from the leaf's parent up to just below step `parting`. Returns the

@@ -34,8 +34,8 @@ extension WriteBatch {
   @inline(__always) private func findInLastLeaf(_ tree: TreeID, _ key: UnsafeRawBufferPointer) -> EntryPosition? {
     guard let last = descent.leaf, last.tree == tree else { return nil }
     let (leaf, bytes) = (LeafPage(last.page), key.baseAddress.unsafelyUnwrapped)
-    guard leaf.prefixLength <= key.count, equalBytes(leaf.prefix, bytes, leaf.prefixLength) else { return nil }
-    let (index, isFound) = leaf.search(bytes, key.count, pageSize: geometry.pageSize)
+    guard leaf.hasPrefix(of: bytes, key.count) else { return nil }
+    let (index, isFound) = leaf.search(bytes, key.count, near: descent.lastEdit.index, pageSize: geometry.pageSize)
     guard isFound || index > 0 || descent.isLeftmost,
       index < leaf.count || descent.isRightmost || mutant(.lastLeafTakesAnyKey)
     else { return nil }
@@ -72,7 +72,10 @@ extension WriteBatch {
       path[step] = PathStep(page: page, index: index)
       (id, page) = try writableChild(step)
     }
-    LeafPage(page).prefetchForEdit()
+    if depth > 0 {
+      let parent = path[depth - 1]
+      LeafPage(page).prefetchForEdit(count: Int(BranchPage(parent.page).liveCount(parent.index)))
+    }
     guard PageHeader(UnsafeRawPointer(page)).prefixLength <= length else {
       throw source.boundsError(UnsafeRawPointer(page))
     }
@@ -90,10 +93,11 @@ extension WriteBatch {
 }
 
 extension LeafPage {
-  /// Overlaps the cache misses of the heads, the slots and the next record.
-  @inline(__always) fileprivate func prefetchForEdit() {
-    for line in 1..<6 { nt_prefetch(page + 64 &* line) }
-    for offset in stride(from: 6 * 64, to: min(lower &+ 10, 1024), by: 64) { nt_prefetch(page + offset) }
+  /// Overlaps the cache misses of the header, the arrays and the next record. `count` is from the parent.
+  @inline(__always) fileprivate func prefetchForEdit(count: Int) {
+    for offset in stride(from: 0, to: min(Self.prefixOffset(count: count) &+ 128, 1536), by: 64) {
+      nt_prefetch(page + offset)
+    }
     nt_prefetch(page + header.upper - 1)
     nt_prefetch(page + header.upper - 65)
   }

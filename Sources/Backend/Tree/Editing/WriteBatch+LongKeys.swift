@@ -135,10 +135,8 @@ extension WriteBatch {
         throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order)
       }
       let leaf = LeafPage(place.page)
-      let record = leaf.recordOffset(place.index, count: leaf.count)
-      isOverflow = leaf.isOverflow(record)
-      let start = leaf.page + record + 4 + leaf.tailLength(record)
-      bytes = [UInt8](UnsafeRawBufferPointer(start: start, count: leaf.storedValueLength(record)))
+      let stored = leaf.storedValue(leaf.recordOffset(place.index, count: leaf.count))
+      (bytes, isOverflow) = ([UInt8](stored.bytes), stored.isOverflow)
       remove(tree, name, at: place)
     }
     try bytes.span.bytes.withUnsafeBytes { (bytes) throws(DatabaseError) in

@@ -88,8 +88,8 @@ extension WriteBatch {
     var builder = LeafBuilder(
       page, pageSize: geometry.pageSize, count: first.count + second.count,
       prefix: prefix.baseAddress.unsafelyUnwrapped, prefixLength: prefix.count)
-    builder.append(first, from: 0, to: first.count, buffer: buffers.entry)
-    builder.append(second, from: 0, to: second.count, buffer: buffers.entry)
+    builder.append(first, from: 0, to: first.count)
+    builder.append(second, from: 0, to: second.count)
     return true
   }
 

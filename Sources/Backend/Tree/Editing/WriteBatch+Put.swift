@@ -89,17 +89,15 @@ extension WriteBatch {
         addLive(tree, -1)
       }
       if makeSpace(leaf, length - leaf.view.prefixLength, value) {
-        let prefix = leaf.view.prefixLength
-        let rest = length - prefix
-        leaf.insert(
-          at: index, head: keyHead(key, prefix, length), rest: rest, tail: key + (length - max(0, rest - 8)),
-          value: value)
+        leaf.insert(at: index, key, length, value: value)
         addLive(tree, +1)
         descent.noteInsert(leaf: id, index: index)
         return
       }
       descent.forgetLeaf()
-      if !hasRedistributed, !isAppend(leaf, id, index), !isPrepend(leaf, index), redistribute(leaf, index, whole, value)
+      if !hasRedistributed, !isPrepend(leaf, index),
+        isAppend(leaf, id, index) || leaf.followsNewestRecord(index)
+          ? fillPredecessor(of: leaf) : redistribute(leaf, index, whole, value)
       {
         hasRedistributed = true
         continue
@@ -129,7 +127,7 @@ extension WriteBatch {
   }
 
   private func makeSpace(_ leaf: LeafEditor, _ rest: Int, _ value: StoredValue) -> Bool {
-    let needed = leafEntryOverhead + max(0, rest - 8) + value.bytes.count
+    let needed = leafEntryOverhead + rest + value.bytes.count
     if leaf.free >= needed { return true }
     if leaf.freeAfterRewrite < needed { return false }
     rewrite(leaf, prefixLength: leaf.view.prefixLength)
@@ -143,6 +141,6 @@ extension WriteBatch {
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: old.count, prefix: old.prefix, prefixLength: prefixLength)
-    builder.append(old, from: 0, to: old.count, buffer: buffers.entry)
+    builder.append(old, from: 0, to: old.count)
   }
 }

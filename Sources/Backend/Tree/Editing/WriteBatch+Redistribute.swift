@@ -12,19 +12,43 @@ extension WriteBatch {
     _ leaf: LeafEditor, _ index: Int, _ key: UnsafeRawBufferPointer, _ value: StoredValue
   ) -> Bool {
     guard depth > 0, let neighbour = emptierNeighbour(of: leaf.view.count) else { return false }
-    let step = depth - 1
-    let own = path[step].index
-    let parent = BranchEditor(path[step].page, pageSize: geometry.pageSize)
-    guard let sibling = sibling(step, neighbour) else { return false }
-    let first = min(own, neighbour)
-    let pair = LeafPair(
-      left: own == first ? leaf.view : LeafPage(sibling), right: own == first ? LeafPage(sibling) : leaf.view,
-      pageSize: geometry.pageSize)
-    let count = pair.count
-    let position = own == first ? index : pair.left.count + index
-    let entry = leafEntryOverhead + value.bytes.count
-    let newWeight = entry + max(0, key.count - leaf.view.prefixLength - 8)
-    let cut = pair.middle(adding: newWeight, at: position)
+    guard let pair = pair(leaf, neighbour) else { return false }
+    let position = neighbour > path[depth - 1].index ? index : pair.left.count + index
+    let size = leafEntryOverhead + key.count + value.bytes.count
+    let cut = pair.shallowestFork(near: pair.middle(adding: size - leaf.view.prefixLength, at: position))
+    return move(pair, of: leaf, neighbour, cut: cut, leavingRoomFor: (size, position))
+  }
+
+  /// For ascending keys: moves the first entries of the full leaf at the end of `path` to its left sibling. The result is
+  /// that of `redistribute`.
+  ///
+  /// A leaf at which keys arrive has a distant upper fence key, and so a short prefix. The split that leaves it behind
+  /// lengthens the prefix, which can free most of the page.
+  func fillPredecessor(of leaf: LeafEditor) -> Bool {
+    guard depth > 0, path[depth - 1].index > 0, !mutant(.appendsLeaveRoom) else { return false }
+    let (parent, neighbour) = (BranchPage(path[depth - 1].page), path[depth - 1].index - 1)
+    // Most predecessors are full. Their header shows that, and declining needs no verified page.
+    guard let other = (try? source.page(parent.child(neighbour), level: 0)).map(LeafPage.init),
+      geometry.capacity - other.prefixLength - other.weight(pageSize: geometry.pageSize)
+        >= max(geometry.capacity / 32, leaf.view.weight(of: 0) + leaf.view.prefixLength - other.prefixLength),
+      let pair = pair(leaf, neighbour)
+    else { return false }
+    return move(pair, of: leaf, neighbour, cut: pair.fullestCut(capacity: geometry.capacity), leavingRoomFor: nil)
+  }
+
+  /// The leaf at the end of `path` and that sibling. Nil if the sibling is corrupt.
+  private func pair(_ leaf: LeafEditor, _ neighbour: Int) -> LeafPair? {
+    guard let other = sibling(depth - 1, neighbour).map(LeafPage.init) else { return nil }
+    let (left, right) = neighbour > path[depth - 1].index ? (leaf.view, other) : (other, leaf.view)
+    return LeafPair(left: left, right: right, pageSize: geometry.pageSize)
+  }
+
+  /// Leaves the pair's first `cut` entries in the left leaf, if all fit. The size of `entry` includes its whole key.
+  private func move(
+    _ pair: LeafPair, of leaf: LeafEditor, _ neighbour: Int, cut: Int, leavingRoomFor entry: (size: Int, position: Int)?
+  ) -> Bool {
+    let (step, count) = (depth - 1, pair.count)
+    let (parent, first) = (BranchEditor(path[step].page, pageSize: geometry.pageSize), min(path[step].index, neighbour))
     // A cut that moves nothing leaves the full leaf full.
     guard cut > 0, cut < count, cut != pair.left.count else { return false }
 
@@ -32,19 +56,15 @@ extension WriteBatch {
     let (left, right) =
       mutant(.redistributionKeepsPrefixes)
       ? (pair.left.prefixLength, pair.right.prefixLength) : prefixes(around: separator, step, first)
+    var leftSize = pair.size(from: 0, to: cut, prefixLength: left)
+    var rightSize = pair.size(from: cut, to: count, prefixLength: right)
     // The separator determines which side gets the new entry. Each possible side must have space for it.
-    let leftSize = pair.size(from: 0, to: cut, prefixLength: left)
-    let rightSize = pair.size(from: cut, to: count, prefixLength: right)
-    let leftNew = position <= cut ? entry + max(0, key.count - left - 8) : 0
-    let rightNew = position >= cut ? entry + max(0, key.count - right - 8) : 0
-    guard leftSize + leftNew <= geometry.capacity, rightSize + rightNew <= geometry.capacity else { return false }
-
-    guard let siblingPage = writableSibling(step, neighbour) else { return false }
-    guard
+    if let entry, entry.position <= cut { leftSize += max(0, entry.size - left) }
+    if let entry, entry.position >= cut { rightSize += max(0, entry.size - right) }
+    guard max(leftSize, rightSize) <= geometry.capacity, let siblingPage = writableSibling(step, neighbour),
       mutant(.redistributionKeepsSeparator) || parent.replaceSeparator(at: first, separator, buffers)
     else { return false }
-    let pages = own == first ? (leaf.page, siblingPage) : (siblingPage, leaf.page)
-    rebuild(pages, cut: cut, separator, left, right)
+    rebuild(neighbour > first ? (leaf.page, siblingPage) : (siblingPage, leaf.page), cut: cut, separator, left, right)
     if !mutant(.redistributionLosesCounts) {
       parent.setLiveCount(first, UInt64(cut))
       parent.setLiveCount(first + 1, UInt64(count - cut))
@@ -94,11 +114,11 @@ extension WriteBatch {
     let prefix = separator.baseAddress.unsafelyUnwrapped
     reformat(pages.0)
     var builder = LeafBuilder(pages.0, pageSize: pageSize, count: cut, prefix: prefix, prefixLength: leftPrefix)
-    old.append(from: 0, to: cut, to: &builder, buffer: buffers.entry)
+    old.append(from: 0, to: cut, to: &builder)
     reformat(pages.1)
     builder = LeafBuilder(
       pages.1, pageSize: pageSize, count: old.count - cut, prefix: prefix, prefixLength: rightPrefix)
-    old.append(from: cut, to: old.count, to: &builder, buffer: buffers.entry)
+    old.append(from: cut, to: old.count, to: &builder)
   }
 }
 
@@ -135,6 +155,37 @@ private struct LeafPair {
     return cut
   }
 
+  /// As `LeafPage.shallowestFork`, among the cuts that move from half as many to half again as many entries.
+  func shallowestFork(near cut: Int) -> Int {
+    let n = left.count
+    guard cut > 0, cut < count else { return cut }
+    let reach = abs(cut - n) / 2
+    return cut < n
+      ? left.shallowestFork(near: cut, within: reach) : n + right.shallowestFork(near: cut - n, within: reach)
+  }
+
+  /// The last cut with which the left leaf's entries fit. Each further key may shorten its prefix.
+  func fullestCut(capacity: Int) -> Int {
+    // The left leaf's prefix can only shrink to what the entry after the cut shares with it.
+    var prefix = left.prefixLength
+    func shorten(for i: Int) {
+      let record = right.recordOffset(i, count: right.count)
+      let rest = UnsafeRawBufferPointer(start: right.rest(record), count: right.restLength(record))
+      let own = UnsafeRawBufferPointer(start: left.prefix, count: prefix)
+      prefix = commonPrefix(own, UnsafeRawBufferPointer(start: right.prefix, count: right.prefixLength))
+      if prefix == right.prefixLength { prefix += commonPrefix(.init(rebasing: own[prefix...]), rest) }
+    }
+    // Of whole keys.
+    var (moved, weight) = (0, left.weight(pageSize: pageSize) + left.count * left.prefixLength)
+    while moved + 1 < right.count {
+      weight += right.weight(of: moved) + right.prefixLength
+      shorten(for: moved + 1)
+      guard weight - (left.count + moved) * prefix <= capacity else { break }
+      moved += 1
+    }
+    return left.count + moved
+  }
+
   private func copyKey(_ i: Int, to out: UnsafeMutableRawPointer) -> Int {
     i < left.count ? left.copyKey(i, to: out) : right.copyKey(i - left.count, to: out)
   }
@@ -148,9 +199,9 @@ private struct LeafPair {
     return UnsafeRawBufferPointer(rebasing: high[..<min(high.count, commonPrefix(low, high) + 1)])
   }
 
-  func append(from: Int, to: Int, to builder: inout LeafBuilder, buffer: UnsafeMutableRawPointer) {
+  func append(from: Int, to: Int, to builder: inout LeafBuilder) {
     let n = left.count
-    builder.append(left, from: min(from, n), to: min(to, n), buffer: buffer)
-    builder.append(right, from: max(from, n) - n, to: max(to, n) - n, buffer: buffer)
+    builder.append(left, from: min(from, n), to: min(to, n))
+    builder.append(right, from: max(from, n) - n, to: max(to, n) - n)
   }
 }

@@ -21,18 +21,16 @@ extension WriteBatch {
   func splitPoint(_ leaf: LeafEditor, _ id: PageID, _ index: Int) -> Int {
     let view = leaf.view
     let n = view.count
-    // For ascending keys, split after the last entry, so that the leaf stays full. The leaf's upper fence key moves
-    // down to the new key. That may lengthen the prefix by up to 8 bytes without shrinking the entries, because a head
-    // always takes 8 bytes. If 8 bytes are not free, the last entry moves to the new leaf too.
-    if isAppend(leaf, id, index) { return leaf.freeAfterRewrite >= 8 ? n : max(1, n - 1) }
+    // For ascending keys, split after the last entry. A longer prefix may then make room: see `fillPredecessor`.
+    if isAppend(leaf, id, index) { return n }
     if isPrepend(leaf, index) { return 1 }
-    // Otherwise split at the entry boundary that is nearest to the middle by size.
+    // Otherwise split near the middle by size.
     precondition(n >= 2)
     let total = view.weight(pageSize: geometry.pageSize)
     var left = 0
     for i in 0..<n {
       let weight = view.weight(of: i)
-      if 2 * left + weight >= total { return max(1, i) }
+      if 2 * left + weight >= total { return view.shallowestFork(near: max(1, i), within: n / 8) }
       left += weight
     }
     return n - 1
@@ -69,11 +67,11 @@ extension WriteBatch {
     reformat(leaf.page)
     var builder = LeafBuilder(
       leaf.page, pageSize: geometry.pageSize, count: cut, prefix: prefix, prefixLength: left)
-    builder.append(old, from: 0, to: cut, buffer: buffers.entry)
+    builder.append(old, from: 0, to: cut)
     let (rightID, rightPage) = newPage(tree: tree, level: 0)
     builder = LeafBuilder(
       rightPage, pageSize: geometry.pageSize, count: n - cut, prefix: prefix, prefixLength: right)
-    builder.append(old, from: cut, to: n, buffer: buffers.entry)
+    builder.append(old, from: cut, to: n)
     insertSeparator(
       tree, step: depth - 1, separator, left: .init(id: id, live: UInt64(cut)),
       right: .init(id: rightID, live: UInt64(n - cut)), prefixLength: old.prefixLength)

@@ -11,7 +11,7 @@ extension Cursor {
       guard _fastPath(record <= tree.source.pageSize &- 4) else { throw tree.source.boundsError(leaf.page) }
       let rest = leaf.page.u16(record)
       let length = leaf.page.u16(record &+ 2)
-      let start = record &+ 4 &+ (rest > 8 ? rest &- 8 : 0)
+      let start = record &+ 4 &+ rest
       let isLong = leaf.prefixLength &+ rest > tree.source.keyMax
       guard _fastPath(!isLong && length < overflowFlag && start &+ length <= tree.source.pageSize) else {
         return try tree.source.slowValue(of: leaf, position.index)
@@ -65,12 +65,10 @@ extension Cursor {
       let (record, pageSize) = (Int(position.slots[position.index]), tree.source.pageSize)
       guard record <= pageSize &- 4, let buffer = position.key else { throw tree.source.boundsError(leaf.page) }
       let rest = leaf.page.u16(record)
-      guard record &+ rest &- 4 <= pageSize, rest <= position.restMax &+ labelSize else {
+      guard record &+ 4 &+ rest <= pageSize, rest <= position.restMax &+ labelSize else {
         throw tree.source.boundsError(leaf.page)
       }
-      let out = buffer + position.prefixLength
-      out.storeBytes(of: leaf.head(position.index).bigEndian, as: UInt64.self)
-      if rest > 8 { copyShort(leaf.page + record + 4, to: out + 8, rest &- 8) }
+      copyShort(leaf.rest(record), to: buffer + position.prefixLength, rest)
       return UnsafeRawBufferPointer(start: buffer, count: position.prefixLength &+ rest)
     }
   }
@@ -106,7 +104,7 @@ extension Cursor {
     (position.key, position.keyRest) = (buffer, buffer + leaf.prefixLength)
     position.prefixLength = leaf.prefixLength
     position.restMax = tree.source.keyMax &- leaf.prefixLength
-    buffer.copyMemory(from: leaf.prefix, byteCount: leaf.prefixLength)
+    copyShort(leaf.prefix, to: buffer, leaf.prefixLength)
   }
 
   /// How many entries of this leaf, from the current one on, are known to be smaller than `key`.

@@ -83,26 +83,24 @@ import Glibc
     guard let bytes = key.baseAddress, key.count > 0 else { return try first() }
     guard _fastPath(key.count <= tree.source.keyMax) else { return try move(toRank: try tree.find(long: key).rank) }
     // The finger is faster than a search if it saves comparing long keys, or prefetches large records.
-    let finger = isValid && (leaf.count < 24 || key.count &- leaf.prefixLength > 16) ? tree.finger?.position : nil
-    if isValid, finger?.pointee.wait ?? 0 >= 0, seekInLeaf(bytes, key.count) {
+    let finger = isValid && (leaf.count < 24 || key.count &- leaf.prefixLength > 16) ? tree.finger : nil
+    if isValid, finger?.isInUse != true, seekInLeaf(bytes, key.count) {
       finger?.pointee.wait &-= 1
       return true
     }
-    guard tree.isFast(key), fastSeek(key) else { return try seekChecked(key) }
-    if !isValid || path[depth].page != position.page {
+    let found = tree.isFast(key) ? fastSeek(key) : nt_span(code: NT_UNUSUAL)
+    guard _fastPath(found.count >= 0) else { return try seekChecked(key) }
+    if !isValid || found.bytes != position.page {
       endScan()
-      try enter(path[depth].page)
+      try enter(found.bytes)
     }
-    return try arrive(at: path[depth].index)
+    return try arrive(at: found.count)
   }
 
-  /// Fills `path`, including the leaf. Returns false if the checked path must do it.
-  @inline(__always) private mutating func fastSeek(_ key: UnsafeRawBufferPointer) -> Bool {
+  @inline(__always) private mutating func fastSeek(_ key: UnsafeRawBufferPointer) -> nt_span {
     withUnsafeMutablePointer(to: &path) { path in
       let steps = UnsafeMutableRawPointer(path).assumingMemoryBound(to: Step.self)
-      return withUnsafeMutablePointer(to: &tree) {
-        TreeView.seek(nt_span(start: key.baseAddress, count: key.count), steps, in: $0)
-      }
+      return withUnsafeMutablePointer(to: &tree) { TreeView.seek(nt_span(key), steps, in: $0) }
     }
   }
 
@@ -146,9 +144,10 @@ import Glibc
   /// `seek` for a key between the current leaf's first and last keys, inclusive. Returns false for any other key.
   /// Unlike a descent, this must compare the leaf's prefix.
   private mutating func seekInLeaf(_ key: UnsafeRawPointer, _ length: Int) -> Bool {
-    let prefix = leaf.prefixLength
-    guard prefix <= length, mutant(.seeksWithoutPrefix) || equalBytes(leaf.prefix, key, prefix) else { return false }
-    let (place, found) = leaf.search(key, length, pageSize: tree.source.pageSize)
+    guard leaf.hasPrefix(of: key, length) || mutant(.seeksWithoutPrefix) && leaf.prefixLength <= length else {
+      return false
+    }
+    let (place, found) = leaf.search(key, length, near: position.index &+ 1, pageSize: tree.source.pageSize)
     guard place < leaf.count, place > 0 || found else { return false }
     position.index = place
     return true
@@ -354,7 +353,7 @@ import Glibc
 
 extension nt_path_step {
   /// The branch's child at that distance from the chosen one, or a number beyond the file.
-  @inline(__always) fileprivate func child(at distance: Int) -> PageID {
+  @inline(__always) func child(at distance: Int) -> PageID {
     let (branch, index) = (BranchPage(page), index &+ distance)
     return index >= 0 && index <= branch.count ? branch.child(index) : .max
   }

@@ -108,26 +108,18 @@ extension Cursor {
 extension LeafPage {
   /// The farthest entry in that direction whose key has the same `rest` bytes after the leaf's prefix as entry i.
   @inline(__always) fileprivate func endOfGroup(of i: Int, rest: Int, _ direction: Int, pageSize: Int) -> Int {
-    let others: UInt64 = rest < 8 ? .max &>> (8 &* rest) : 0
-    guard 0..<count ~= i &+ direction, (head(i) ^ head(i &+ direction)) & ~others == 0 else { return i }
-    // The heads bound the group, and mostly determine it.
-    var (inside, far) = (i, count &- 1)
-    if direction < 0 {
-      far = min(i, lowerBound(head: head(i) & ~others, count: count))
-    } else if head(i) | others != .max {
-      far = max(i, lowerBound(head: (head(i) | others) &+ 1, count: count) &- 1)
+    guard rest > Fork.depthMax else {
+      return direction > 0 ? endOfRun(i, sharing: rest) &- 1 : startOfRun(i, sharing: rest)
     }
-    if shareRest(i, far, rest, pageSize: pageSize) { return far }
-    while (far &- inside) &* direction > 1 {
-      let middle = (inside &+ far) &>> 1
-      if shareRest(i, middle, rest, pageSize: pageSize) { inside = middle } else { far = middle }
+    // The forks do not reach that far. A leaf has few such keys.
+    var end = i
+    while 0..<count ~= end &+ direction {
+      let (a, b) = (recordOffset(end, count: count), recordOffset(end &+ direction, count: count))
+      guard isKeyInside(a, pageSize: pageSize), isKeyInside(b, pageSize: pageSize), sharedRest(a, b) >= rest else {
+        break
+      }
+      end &+= direction
     }
-    return inside
-  }
-
-  /// Whether two entries whose heads agree both have `rest` bytes after the prefix, and the same tails up to there.
-  @inline(__always) private func shareRest(_ i: Int, _ j: Int, _ rest: Int, pageSize: Int) -> Bool {
-    let (a, b, tail) = (recordOffset(i, count: count), recordOffset(j, count: count), max(0, rest &- 8))
-    return max(a, b) &+ 4 &+ tail <= pageSize && page.u16(b) >= rest && equalBytes(page + a + 4, page + b + 4, tail)
+    return end
   }
 }

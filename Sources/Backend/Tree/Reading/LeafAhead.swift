@@ -47,8 +47,15 @@ import CNeedletail
     }
   }
 
+  /// `step` for a reader that may take the entries of the current leaf in any order.
+  @inline(__always) func request(shareOf index: Int) {
+    var one = self
+    one.next += index &* share
+    one.step(index)
+  }
+
   /// The scan has passed that many entries without a step. One that passes many reads little of the next leaf, except
-  /// for the heads at its start.
+  /// for the arrays at its start.
   @inline(__always) mutating func skip(_ entries: Int) {
     var line = next
     next += min(entries &* share, 2 &* Self.shareMax)

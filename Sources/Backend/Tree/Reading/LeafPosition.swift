@@ -27,7 +27,7 @@
   /// The most bytes after the prefix that a key has unless it is a long key. Negative until `key` has the prefix.
   @usableFromInline var restMax = -1
 
-  @inlinable static var copyWidth: Int { 16 }
+  @inlinable static var copyWidth: Int { 32 }
 
   /// `leaf` is well formed and has `count` entries, or is never read.
   @inline(__always) init(_ leaf: UnsafeRawPointer, count: Int, pageSize: Int, key: UnsafeMutableRawPointer?) {
@@ -48,31 +48,21 @@
   ///
   /// As a mutating method it loads each field where it is needed, instead of holding them all in registers.
   @inlinable @inline(__always) mutating func plainEntry() -> PlainEntry? {
-    // The key's tail, if it has one, comes before the value.
-    var value = page + 4 + Int(slots[index])
-    guard _fastPath(value <= end) else { return nil }
-    let rest = Int((value - 4).loadUnaligned(as: UInt16.self))
-    guard _fastPath(rest <= restMax) else { return nil }
+    let start = page + 4 + Int(slots[index])
+    guard _fastPath(start + Self.copyWidth <= end) else { return nil }
+    let rest = Int((start - 4).loadUnaligned(as: UInt16.self))
+    // `overflowFlag` extends into a length that no page has.
+    let (value, length) = (start + rest, Int(UInt32(truncatingIfNeeded: (start - 2).loadUnaligned(as: Int16.self))))
+    guard _fastPath(rest <= restMax), _fastPath(value + length <= end) else { return nil }
     // `restMax` is not negative, so the buffer exists.
     let out = keyRest.unsafelyUnwrapped
-    out.storeBytes(of: page.load(fromByteOffset: headerSize &+ 8 &* index, as: UInt64.self).bigEndian, as: UInt64.self)
-    if rest > 8 {
-      guard _fastPath(value + Self.copyWidth <= end) else { return nil }
-      (out + 8).copyMemory(from: value, byteCount: Self.copyWidth)
-      if _slowPath(rest > 8 &+ Self.copyWidth) {
-        guard value + (rest &- 8) <= end else { return nil }
-        // From the key's end, so that nothing beyond it is read.
-        var at = rest
-        repeat {
-          at &-= Self.copyWidth
-          (out + at).copyMemory(from: value - 8 + at, byteCount: Self.copyWidth)
-        } while _slowPath(at > 8 &+ Self.copyWidth)
-      }
+    out.copyMemory(from: start, byteCount: Self.copyWidth)
+    // From the key's end, so that nothing beyond it is read.
+    var at = rest
+    while _slowPath(at > Self.copyWidth) {
+      at &-= Self.copyWidth
+      (out + at).copyMemory(from: start + at, byteCount: Self.copyWidth)
     }
-    // `overflowFlag` extends into a length that no page has.
-    let length = Int(UInt32(truncatingIfNeeded: (value - 2).loadUnaligned(as: Int16.self)))
-    if rest > 8 { value += rest &- 8 }
-    guard _fastPath(value + length <= end) else { return nil }
     return (UnsafeRawPointer(key.unsafelyUnwrapped), prefixLength &+ rest, value, length)
   }
 }

@@ -1,34 +1,49 @@
-// The fast path of gets, for one key or many. Its descent is in CDescent/lookups.c.
+// The fast path of gets and seeks: it prepares the tree for `PreparedTree` and `Finger`, and times some lookups.
 //
-// It handles a published tree with intact pages. Other cases fall back to `TreeView.getChecked`, which repeats the
-// descent and reports every error.
+// It handles a published tree with intact pages. Other cases fall back to `TreeView.getChecked` or `Cursor.seekChecked`,
+// which repeat the descent and report every error.
 
 import CDescent
 import CNeedletail
 
 extension TreeView {
-  /// The tree as lookups.h takes it, with hints for that many gets. Requires a known prefix.
+  /// The tree as lookups.h takes it. Requires a known prefix. A view without a finger may serve several threads, and so
+  /// leaves verification, which uses the meter, to the checked path.
   ///
   /// It is not stored here, because a C structure inside `Tree` would change the lifetime rules for the code that uses it.
-  @inline(__always) func pages(gets: Int) -> nt_pages {
-    pages(gets > 0 ? hints?.buckets(of: id, entries: hintedEntries, gets: gets) : nil)
-  }
-
-  @inline(__always) private func pages(_ buckets: RecordHints.Buckets?) -> nt_pages { pages(buckets, of: hints) }
-
-  @inline(__always) func pages(_ buckets: RecordHints.Buckets?, of hints: RecordHints?) -> nt_pages {
+  @inline(__always) var pages: nt_pages {
     nt_pages(
       base: source.base, shift: source.shift, size: source.pageSize, verified: source.verified?.bits, prefix: prefix,
       prefix_length: prefixLength, root: root.page, level: UInt32(truncatingIfNeeded: root.level), limit: source.limit,
-      seed: id.raw, guesses: guessesChildren, omits_prefix: mutant(.guessesWithoutPrefix),
-      trusts_ends: mutant(.guessedEndOfLeafTrusted), buckets: buckets?.start,
-      bucket_count: buckets?.count ?? 0, key_count: buckets == nil ? 0 : root.live &+ (hints?.foreignKeys(of: id) ?? 0),
-      finger: finger?.position)
+      verify: { verifyForDescent($0, BranchPage($1), child: $2) },
+      context: finger == nil ? nil : UnsafeMutableRawPointer(source.meter?.state))
   }
 
-  /// In a file larger than memory, hints displace cached pages, and only the keys of cached pages gain from them.
-  @inline(__always) var hintedEntries: UInt64 {
-    _fastPath(guessesChildren) ? root.live : min(root.live / 4, 1 << 20)
+  /// The finger, if it is prepared for this tree and the next lookup is not to be timed.
+  @inline(__always) private var readyFinger: UnsafeMutablePointer<Finger>? {
+    guard let finger, _fastPath(finger.pointee.preparedRoot == Int(root.page)),
+      source.meter?.shouldTime(reads: 1) != true
+    else { return nil }
+    return finger
+  }
+
+  /// Runs lookups that have no `readyFinger`. The meter sends about one in a hundred here, and all of a cold reader.
+  @inline(__always) private func prepareAndTime(
+    reads: Int, withFinger: (UnsafeMutablePointer<Finger>) -> UnsafeRawPointer?,
+    without: (PreparedTree) -> UnsafeRawPointer?
+  ) {
+    let start = source.meter?.shouldTime(reads: reads) == true ? nt_rough_nanoseconds() : nil
+    let value: UnsafeRawPointer?
+    if let finger {
+      (finger.pointee.tree, finger.pointee.preparedRoot) = (pages, Int(root.page))
+      finger.pointee.touchesAhead = !source.isCold && !source.isLargerThanMemory
+      value = withFinger(finger)
+    } else {
+      value = withUnsafePointer(to: pages, without)
+    }
+    guard let start, let meter = source.meter else { return }
+    let offset = value.map { $0 - source.base }
+    if meter.endTiming(start, reads: reads, at: offset) == .fast, meter.isCold, let offset { meter.noteUse(of: offset) }
   }
 
   /// Whether the fast descent can take this key in this tree.
@@ -38,46 +53,43 @@ extension TreeView {
 
   /// A value, or a code for `finish`. Does not throw on purpose: a function that can build errors spills registers to do
   /// so.
-  @inline(__always) func lookUp(_ key: UnsafeRawBufferPointer) -> nt_span {
-    fastGet(nt_span(start: key.baseAddress, count: key.count)) ?? slowLookUp(key)
-  }
-
-  @inline(never) private func slowLookUp(_ key: UnsafeRawBufferPointer) -> nt_span {
-    prepareAndGet(key) ?? countedGet(key)
-  }
+  @inline(__always) func lookUp(_ key: UnsafeRawBufferPointer) -> nt_span { fastGet(nt_span(key)) ?? slowGet(key) }
 
   /// The usual case of `lookUp`, and otherwise nil. It accepts any length.
   @inline(__always) func fastGet(_ key: nt_span) -> nt_span? {
-    guard let finger, _fastPath(finger.pointee.preparedRoot == Int(root.page)),
-      _fastPath(UInt(bitPattern: key.count &- 1) < UInt(bitPattern: source.keyMax)),
-      source.meter?.shouldTime(reads: 1) != true
-    else { return nil }
-    return nt_best_descent().pointee.get(finger.pages, key)
+    _fastPath(UInt(bitPattern: key.count &- 1) < UInt(bitPattern: source.keyMax)) ? readyFinger?.get(key) : nil
   }
 
-  /// The first get of a tree in a snapshot, or after another tree with the same finger. Nil if it needs `countedGet`.
-  @inline(__always) func prepareAndGet(_ key: UnsafeRawBufferPointer) -> nt_span? {
-    guard isFast(key) else { return nt_span(start: nil, count: NT_UNUSUAL) }
-    let buckets = hints?.settledBuckets(of: id, entries: hintedEntries)
-    guard let finger, buckets != nil || hints == nil, source.meter?.shouldTime(reads: 1) != true else { return nil }
-    (finger.pointee.pages, finger.pointee.preparedRoot) = (pages(buckets), Int(root.page))
-    return nt_best_descent().pointee.get(finger.pages, nt_span(start: key.baseAddress, count: key.count))
+  @inline(never) func slowGet(_ key: UnsafeRawBufferPointer) -> nt_span {
+    var result = nt_span(code: NT_UNUSUAL)
+    guard isFast(key) else { return result }
+    prepareAndTime(reads: 1) {
+      result = $0.get(nt_span(key))
+      return result.start
+    } without: {
+      result = $0.get(nt_span(key), nil) {}
+      return result.start
+    }
+    return result
   }
 
-  /// A get that is to be timed, must ask for hints, or has no finger.
-  @inline(never) func countedGet(_ key: UnsafeRawBufferPointer) -> nt_span {
-    // Another thread may have moved the tree's hints.
-    finger?.pointee.preparedRoot = -1
-    let counts = finger?.pointee.position.uncounted_gets ?? 0 == 0
-    if !counts { finger?.pointee.position.uncounted_gets &-= 1 }
-    // A cold reader always comes here. It uses no hints, because a wrong guess could read a page from disk.
-    var pages = pages(gets: counts && !source.isCold ? 1 : 0)
-    if source.isCold { pages.guesses = false }
-    let start = source.meter?.shouldTime(reads: 1) == true ? nt_rough_nanoseconds() : nil
-    let result = nt_best_descent().pointee.get(&pages, nt_span(start: key.baseAddress, count: key.count))
-    guard let start, let meter = source.meter else { return result }
-    let offset = result.start.map { $0 - pages.base }
-    if meter.endTiming(start, reads: 1, at: offset) == .fast, meter.isCold, let offset { meter.noteUse(of: offset) }
+  /// Fills `path` for a key that `isFast`. Returns its leaf and its index there, or a code. Swift would copy the view to
+  /// call a method of it.
+  @inline(__always) static func seek(_ key: nt_span, _ path: TreePath, in view: UnsafePointer<TreeView>) -> nt_span {
+    view.pointee.readyFinger?.seek(key, path) ?? slowSeek(key, path, view)
+  }
+
+  @inline(never)
+  private static func slowSeek(_ key: nt_span, _ path: TreePath, _ view: UnsafePointer<TreeView>) -> nt_span {
+    var result = nt_span(code: NT_UNUSUAL)
+    view.pointee.prepareAndTime(reads: 1) {
+      result = $0.seek(key, path)
+      return nil
+    } without: {
+      let (leaf, place) = $0.locate(key, path)
+      result = nt_span(start: leaf.page, count: place.index)
+      return nil
+    }
     return result
   }
 
@@ -98,9 +110,8 @@ extension TreeView {
 
   // MARK: Many keys
 
-  /// Stores the value of each key, or nil, in `values`. The cache misses of up to 16 lookups overlap: they advance
-  /// together one step at a time (a branch's samples, its block, the leaf's heads, the record), and each step
-  /// prefetches for the next. For a cold reader, the disk reads overlap instead.
+  /// Stores the value of each key, or nil, in `values`. The cache misses of up to 16 lookups overlap. For a cold
+  /// reader, the disk reads overlap instead.
   package func get(
     _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, into values: UnsafeMutablePointer<UnsafeRawBufferPointer?>
   ) throws(DatabaseError) {
@@ -129,10 +140,13 @@ extension TreeView {
       for i in 0..<count {
         results[i] = nt_span(start: keys[i].baseAddress, count: isFast(keys[i]) ? keys[i].count : NT_UNUSUAL)
       }
-      var pages = pages(gets: count)
-      let start = source.meter?.shouldTime(reads: count) == true ? nt_rough_nanoseconds() : nil
-      nt_best_descent().pointee.get_many(&pages, results, count)
-      if let start { source.meter?.endTiming(start, reads: count, at: nil) }
+      prepareAndTime(reads: count) {
+        $0.get(results, count: count)
+        return nil
+      } without: {
+        _ = $0.get(results, count: count)
+        return nil
+      }
       for i in 0..<count {
         if _slowPath(results[i].count < NT_MISSING), i > 0, source.isCold { return i }
         values[i] = try finish(results[i], keys[i])
@@ -140,4 +154,17 @@ extension TreeView {
       return count
     }
   }
+}
+
+/// Verifies a page where the fast descent meets it. The checked path reports a failure. It also takes over from a lookup
+/// that is being timed, because the meter must not count a miss twice.
+private func verifyForDescent(_ pages: PreparedTree, _ branch: BranchPage, child: Int) -> Bool {
+  guard let bits = pages.pointee.verified, let context = pages.pointee.context else { return false }
+  let meter = MissMeter(state: context.assumingMemoryBound(to: MissMeter.State.self))
+  guard !meter.isCold, !meter.shouldTime(reads: 0) else { return false }
+  let verified = VerifiedPages(bits: bits)
+  let source = PageSource(
+    base: pages.pointee.base, shift: pages.pointee.shift, pageSize: pages.pointee.size, limit: pages.pointee.limit,
+    verified: verified, scratch: nil, meter: meter)
+  return (try? source.verify(child: child, of: branch, level: branch.level &- 1, verified)) != nil
 }

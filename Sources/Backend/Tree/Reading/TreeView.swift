@@ -11,22 +11,13 @@ package struct TreeView {
   let prefix: UnsafeRawPointer
   /// Negative if unknown, because the tree is empty, or its root is dirty or corrupt.
   let prefixLength: Int
-  /// Nil in a batch, and if hints are disabled.
-  let hints: RecordHints?
   /// Points into the reader's state. Nil in a batch.
   let finger: UnsafeMutablePointer<Finger>?
-  /// Selects the tree's hints.
   let id: TreeID
-  /// False for a file larger than memory, where a wrong guess could read even a verified page from disk.
-  let guessesChildren: Bool
 
-  init(
-    source: PageSource, root: TreeRoot, hints: RecordHints? = nil, finger: UnsafeMutablePointer<Finger>? = nil,
-    id: TreeID = TreeID(0)
-  ) {
-    (self.source, self.root, self.hints, self.finger, self.id) = (source, root, hints, finger, id)
+  init(source: PageSource, root: TreeRoot, finger: UnsafeMutablePointer<Finger>? = nil, id: TreeID = TreeID(0)) {
+    (self.source, self.root, self.finger, self.id) = (source, root, finger, id)
     (prefix, prefixLength) = Self.knownPrefix(source, root)
-    guessesChildren = hints != nil && !source.isLargerThanMemory
   }
 
   private static func knownPrefix(_ source: PageSource, _ root: TreeRoot) -> (UnsafeRawPointer, Int) {
@@ -90,8 +81,7 @@ package struct TreeView {
     guard _fastPath(leaf.isWellFormed(pageSize: source.pageSize) && leaf.prefixLength <= length) else {
       throw source.boundsError(page)
     }
-    let (index, found) = leaf.search(bytes, length, pageSize: source.pageSize)
-    return found ? (leaf, index) : nil
+    return leaf.find(bytes, length, tag: keyTag(bytes, length), pageSize: source.pageSize).map { (leaf, $0) }
   }
 
   /// Whether `key` begins with the common prefix of all keys: see `prefix`.

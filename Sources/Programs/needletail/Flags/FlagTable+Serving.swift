@@ -252,7 +252,7 @@ extension FlagTable {
           + "An existing database keeps its page size."),
       Flag(
         "experimental-head-search", choice: \.headSearch,
-        "Key search within a page: auto uses SIMD instructions if the CPU has them, and scalar does not."),
+        "Key search within a branch page: auto uses SIMD instructions if the CPU has them, and scalar does not."),
       Flag(
         "experimental-wal-group-kib", integer: \.node.log.groupSize, in: 4...32 << 10, unit: 1 << 10,
         mustBe: ("a multiple of 4", { $0 % 4 == 0 }), "Maximum size of one WAL write in KiB. Must be a multiple of 4."),
