@@ -13,9 +13,10 @@ struct FillTests {
     return (Double(tree.usedBytes) / Double(bytes), report)
   }
 
-  private static func open(_ directory: TemporaryDirectory, pageSize: Int = 4096) throws -> Database {
+  private static func open(_ directory: TemporaryDirectory, pageSize: Int = 4096, slack: Double = 1) throws -> Database
+  {
     var options = DatabaseOptions()
-    options.pageSize = pageSize
+    (options.pageSize, options.slack) = (pageSize, slack)
     options.reservation = 4 << 30
     return try Database.open(directory.file("db"), options)
   }
@@ -147,10 +148,10 @@ struct FillTests {
 
   /// Under long random overwriting, the file stays within 1.5 times its live data. There is no long-lived reader, and a
   /// checkpoint runs before a quarter of the leaves is replaced, because the pages of the last checkpoint cannot be
-  /// reused before the next. NEEDLETAIL_OPS sets the number of overwrites.
+  /// reused before the next. Slack would double the file on purpose. NEEDLETAIL_OPS sets the number of overwrites.
   @Test func randomOverwritesKeepTheFileSizeBounded() throws {
     let directory = try TemporaryDirectory()
-    let database = try Self.open(directory)
+    let database = try Self.open(directory, slack: 0)
     defer { database.close() }
     let tree = try database.write { try $0.openTree("t") }
     var random = SeededGenerator(9)
