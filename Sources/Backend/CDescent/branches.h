@@ -106,7 +106,7 @@ NT_INLINE bool step_to_tie(Pages *pages, Lookup *lookup, long level, Tie *tie, W
   tie->slots = slots_of(heads, n, level), tie->page_size = pages->size, tie->high = low + 1;
   if (unlikely((const void *)(tie->slots + n) > page + pages->size)) return end(lookup, NT_UNUSUAL);
   // The heads of a corrupt page may not ascend.
-  if (way.is_batch || heads[low + 1] == lookup->head)
+  if (heads[low + 1] == lookup->head)
     tie->high = next ? max(find_in_block(heads, n, find_block(page, n, next, way), next, way), low + 1) : n;
   prefetch(page + tie->slots[(low + tie->high) >> 1]);
   load_window(tie, lookup->key, lookup->length, prefix_of(page));
