@@ -61,6 +61,23 @@ struct LeafEditor {
     return true
   }
 
+  /// Overwrites entry i's value with one of another length, and moves the records below it. That keeps them arranged.
+  /// Returns false if the value does not fit, or if more than the size of a usual page would move.
+  func replaceByMoving(at i: Int, value: StoredValue) -> Bool {
+    let (n, upper) = (view.count, view.header.upper)
+    let record = view.recordOffset(i, count: n)
+    let (growth, moved) = (value.bytes.count &- view.storedValueLength(record), view.valueOffset(record) &- upper)
+    guard growth <= free, moved <= 4096 else { return false }
+    memmove(page + upper - growth, page + upper, moved)
+    let slots = (page + LeafPage.slotOffset(0, count: n)).assumingMemoryBound(to: UInt16.self)
+    let (last, step) = (UInt16(truncatingIfNeeded: record), UInt16(truncatingIfNeeded: growth))
+    for j in 0..<n { slots[j] &-= slots[j] <= last ? step : 0 }
+    header.setUpper(upper &- growth)
+    if record >= pageSize &- view.arrangedBytes { header.setArrangedBytes(max(0, view.arrangedBytes &+ growth)) }
+    writeValue(value, of: record &- growth)
+    return true
+  }
+
   func remove(at i: Int) {
     let n = view.count
     assert(i < n)

@@ -53,26 +53,26 @@ extension LeafPage {
     // The key's neighbours are mostly the nearest entry and one of these.
     nt_prefetch(page + recordOffset(max(nearest &- 1, 0), count: count))
     nt_prefetch(page + recordOffset(min(nearest &+ 1, count &- 1), count: count))
-    return place(key, length, from: nearest, pageSize: pageSize) ?? bisect(key, length, pageSize: pageSize)
+    var guess = nearest
+    return place(key, length, from: &guess, pageSize: pageSize) ?? bisect(key, length, pageSize: pageSize)
   }
 
-  /// `search` for a key that probably belongs at entry i or just after it. Any i is valid.
+  /// `search` for a key that probably belongs at entry i, or at an end of the entries that begin as that one does. Any i is
+  /// valid.
   @inline(__always) func search(_ key: UnsafeRawPointer, _ length: Int, near i: Int, pageSize: Int) -> Place {
     var guess = max(0, min(i, count &- 1))
-    let end = min(guess &+ 2, count)
-    while guess < end {
-      if let place = place(key, length, from: guess, pageSize: pageSize) { return place }
-      guess &+= 1
+    for _ in 0..<min(2, count) {
+      if let place = place(key, length, from: &guess, pageSize: pageSize) { return place }
     }
     return search(key, length, pageSize: pageSize)
   }
 
   /// The number of keys that are smaller than `key`, which need not have the leaf's prefix.
-  @inline(__always) func place(of key: UnsafeRawBufferPointer, pageSize: Int) -> Int {
+  func place(of key: UnsafeRawBufferPointer, near i: Int = 0, pageSize: Int) -> Int {
     guard let bytes = key.baseAddress, key.count > 0, count > 0 else { return 0 }
     let order = compareToPrefix(key, UnsafeRawBufferPointer(start: prefix, count: prefixLength))
     guard order == 0 else { return order > 0 ? count : 0 }
-    return search(bytes, key.count, pageSize: pageSize).index
+    return search(bytes, key.count, near: i, pageSize: pageSize).index
   }
 
   @inline(__always) func hasPrefix(of key: UnsafeRawPointer, _ length: Int) -> Bool {
@@ -115,19 +115,24 @@ extension LeafPage {
   }
 
   /// The key's place, if one comparison with entry i and the forks determine it. They do for the `nearestEntry`, unless
-  /// that shares `Fork.depthMax` bytes with the key.
-  @inline(__always) private func place(_ key: UnsafeRawPointer, _ length: Int, from i: Int, pageSize: Int) -> Place? {
+  /// that shares `Fork.depthMax` bytes with the key. Otherwise i moves to the next entry that may be nearer.
+  @inline(__always)
+  private func place(_ key: UnsafeRawPointer, _ length: Int, from i: inout Int, pageSize: Int) -> Place? {
     let (shared, order) = compare(key, length, to: i, pageSize: pageSize)
     if order == 0 { return (i, true) }
     guard shared < Fork.depthMax else { return nil }
     // The entries that share more with entry i than the key does are all on the same side of the key.
     if order < 0 {
       let start = startOfRun(i, sharing: shared &+ 1)
-      return start == 0 || fork(start).depth < shared || mutant(.earlierForkIgnored) ? (start, false) : nil
+      if start == 0 || fork(start).depth < shared || mutant(.earlierForkIgnored) { return (start, false) }
+      i = start &- 1
+    } else {
+      let end = endOfRun(i, sharing: shared &+ 1)
+      let isBefore = end == count || fork(end).depth < shared || fork(end).byte > key.byte(prefixLength &+ shared)
+      if isBefore || mutant(.laterForkIgnored) { return (end, false) }
+      i = end
     }
-    let end = endOfRun(i, sharing: shared &+ 1)
-    let isBefore = end == count || fork(end).depth < shared || fork(end).byte > key.byte(prefixLength &+ shared)
-    return isBefore || mutant(.laterForkIgnored) ? (end, false) : nil
+    return nil
   }
 
   /// An entry with the longest common prefix with `rest`. This follows the trie of the forks, and so compares only the

@@ -13,13 +13,20 @@ package struct EntryPosition {
 
 /// Keys are in their stored form, and not empty.
 extension WriteBatch {
-  /// The position for a put, in a tree that has a root.
-  @inline(__always) func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> EntryPosition {
+  /// The position for a put, in a tree that has a root. `isLikely`: the key probably exists, so its tag is tried first.
+  @inline(__always)
+  func find(_ tree: TreeID, _ key: UnsafeRawBufferPointer, isLikely: Bool = false) throws(DatabaseError)
+    -> EntryPosition
+  {
     if let place = findInLastLeaf(tree, key) { return place }
     try admit(tree, key)
     let bytes = key.baseAddress.unsafelyUnwrapped
     let (id, page) = try descend(tree, bytes, key.count)
-    let (index, isFound) = LeafPage(page).search(bytes, key.count, pageSize: geometry.pageSize)
+    let (leaf, pageSize) = (LeafPage(page), geometry.pageSize)
+    let tagged = isLikely ? leaf.firstEntry(tagged: keyTag(bytes, key.count)) : nil
+    let (index, isFound) =
+      tagged.map { leaf.search(bytes, key.count, near: $0, pageSize: pageSize) }
+      ?? leaf.search(bytes, key.count, pageSize: pageSize)
     return EntryPosition(id: id, page: page, index: index, isFound: isFound, generation: descent.generation)
   }
 

@@ -13,7 +13,7 @@ extension WriteBatch {
       return (try get(tree, key), nil)
     }
     changed()
-    let place = try find(tree, key)
+    let place = try find(tree, key, isLikely: true)
     return (place.isFound ? try source.value(of: LeafPage(place.page), place.index) : nil, place)
   }
 
@@ -84,7 +84,7 @@ extension WriteBatch {
       descent.lastEdit = (index, isRemoval: false)
       if place.isFound {
         try discardOverflow(leaf.view, index)
-        if leaf.replaceInPlace(at: index, value: value) { return }
+        if leaf.replaceInPlace(at: index, value: value) || leaf.replaceByMoving(at: index, value: value) { return }
         leaf.remove(at: index)
         addLive(tree, -1)
       }

@@ -114,6 +114,6 @@ extension Cursor {
 
   /// How many entries of this leaf are smaller than `key`, which is not a long key.
   @inline(__always) func placeInLeaf(of key: UnsafeRawBufferPointer) -> Int {
-    leaf.place(of: key, pageSize: tree.source.pageSize)
+    leaf.place(of: key, near: position.index, pageSize: tree.source.pageSize)
   }
 }
