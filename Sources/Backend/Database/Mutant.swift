@@ -76,6 +76,7 @@ enum Mutant: String, CaseIterable, Sendable {
   case removalKeepsFork
   case deepForksShifted
   case leavesNotArranged
+  case movedRecordsKeepSlots
   case tagsUnchecked
   case appendsLeaveRoom
   case fingersOutliveSnapshots

@@ -24,10 +24,21 @@ struct LeafEditor {
   }
 
   /// Inserts an entry at index `i`, given its whole key. The caller has checked that it fits.
-  func insert(at i: Int, _ key: UnsafeRawPointer, _ length: Int, value: StoredValue) {
-    let (n, prefix) = (view.count, view.prefixLength)
-    let record = view.header.upper &- 4 &- (length &- prefix) &- value.bytes.count
-    assert(i <= n && record >= view.lower + leafArrayBytes)
+  ///
+  /// `isCached`: the page is in the CPU cache, so moving records to make room for this one is cheaper than `arrange`.
+  func insert(at i: Int, _ key: UnsafeRawPointer, _ length: Int, value: StoredValue, isCached: Bool = false) {
+    let (n, prefix, hash) = (view.count, view.prefixLength, keyTag(key, length))
+    let size = 4 &+ length &- prefix &+ value.bytes.count
+    assert(i <= n && size + leafArrayBytes <= free)
+    var record = view.header.upper &- size
+    if isCached {
+      let end = startOfRecords(fromTag: hash)
+      moveRecords(below: end, by: size)
+      header.setArrangedBytes(view.arrangedBytes &+ size)
+      record = end &- size
+    } else {
+      header.setUpper(record)
+    }
     // From the caller's key: a vector load of the new record would wait for the stores that write it.
     let own =
       i > 0 ? Fork(of: key + prefix, shared: view.compare(key, length, to: i &- 1, pageSize: pageSize).shared) : .first
@@ -43,10 +54,9 @@ struct LeafEditor {
     memmove(page + depth + 5, page + depth, byte &- depth)
     memmove(page + slot + 4, page + slot, depth &- slot)
     memmove(page + tag + 2, page + tag, slot &- tag)
-    page.setU16(tag, keyTag(key, length))
+    page.setU16(tag, hash)
     page.setU16(slot &+ 2, record)
     header.setCount(n &+ 1)
-    header.setUpper(record)
     page.setU16(record, length &- prefix)
     copyShort(key + prefix, to: page + record + 4, length &- prefix)
     writeValue(value, of: record)
@@ -64,18 +74,35 @@ struct LeafEditor {
   /// Overwrites entry i's value with one of another length, and moves the records below it. That keeps them arranged.
   /// Returns false if the value does not fit, or if more than the size of a usual page would move.
   func replaceByMoving(at i: Int, value: StoredValue) -> Bool {
-    let (n, upper) = (view.count, view.header.upper)
-    let record = view.recordOffset(i, count: n)
-    let (growth, moved) = (value.bytes.count &- view.storedValueLength(record), view.valueOffset(record) &- upper)
-    guard growth <= free, moved <= 4096 else { return false }
-    memmove(page + upper - growth, page + upper, moved)
-    let slots = (page + LeafPage.slotOffset(0, count: n)).assumingMemoryBound(to: UInt16.self)
-    let (last, step) = (UInt16(truncatingIfNeeded: record), UInt16(truncatingIfNeeded: growth))
-    for j in 0..<n { slots[j] &-= slots[j] <= last ? step : 0 }
-    header.setUpper(upper &- growth)
+    let record = view.recordOffset(i, count: view.count)
+    let growth = value.bytes.count &- view.storedValueLength(record)
+    guard growth <= free, record &- view.header.upper <= 4096 else { return false }
+    moveRecords(below: view.valueOffset(record), by: growth)
     if record >= pageSize &- view.arrangedBytes { header.setArrangedBytes(max(0, view.arrangedBytes &+ growth)) }
     writeValue(value, of: record &- growth)
     return true
+  }
+
+  /// Moves the bytes from `upper` to `end` towards the page's start, or away from it if `distance` is negative.
+  private func moveRecords(below end: Int, by distance: Int) {
+    let (n, upper) = (view.count, view.header.upper)
+    memmove(page + upper - distance, page + upper, end &- upper)
+    let slots = (page + LeafPage.slotOffset(0, count: n)).assumingMemoryBound(to: UInt16.self)
+    let (last, step) = (UInt16(truncatingIfNeeded: end &- 1), UInt16(truncatingIfNeeded: distance))
+    for i in 0..<n where !mutant(.movedRecordsKeepSlots) || i > 0 { slots[i] &-= slots[i] <= last ? step : 0 }
+    header.setUpper(upper &- distance)
+  }
+
+  /// The lowest arranged record with at least that tag, or the page's end.
+  private func startOfRecords(fromTag tag: Int) -> Int {
+    let (n, tags) = (view.count, (page + LeafPage.tagOffset(0)).assumingMemoryBound(to: UInt16.self))
+    // In 16 bits, so that the compiler uses vectors. No record begins at the highest offset.
+    let (tag, first) = (UInt16(truncatingIfNeeded: tag), UInt16(clamping: pageSize &- view.arrangedBytes))
+    var lowest = UInt16.max
+    for i in 0..<n {
+      lowest = min(lowest, tags[n &+ i] | (tags[i] < tag ? .max : 0) | (tags[n &+ i] < first ? .max : 0))
+    }
+    return lowest == .max ? pageSize : Int(lowest)
   }
 
   func remove(at i: Int) {

@@ -4,8 +4,8 @@
 //   record: u16 rest length · u16 value length · the key's rest, which follows the prefix · value
 //
 // A tag is a hash of the whole stored key (`keyTag`). Tags are uniform, so a lookup knows where its record lies before the
-// leaf has arrived from memory, and waits only once. The order of the records only steers prefetches: edits add records
-// at `upper`, and `LeafEditor.arrange` sorts them later.
+// leaf has arrived from memory, and waits only once. The order of the records only steers prefetches: most edits of a large
+// batch add records at `upper`, and `LeafEditor.arrange` sorts them later.
 //
 // The fence keys imply the prefix, so a descent does not compare it. Cursors need it to return whole keys.
 // A value length with the high bit set means an overflow reference instead of a value:

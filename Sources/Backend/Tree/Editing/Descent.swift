@@ -30,6 +30,9 @@ struct Descent {
   /// splits as it does for an append.
   private(set) var lastInsert: (leaf: PageID, index: Int) = (0, -1)
 
+  /// The page that was copied last, until the next insertion. It is in the CPU cache.
+  var lastCopy: PageID = 0
+
   func free() {
     path.deallocate()
     appendPath.deallocate()

@@ -98,6 +98,7 @@ extension WriteBatch {
     let header = MutablePageHeader(page)
     header.setID(id)
     header.setTransaction(transaction)
+    descent.lastCopy = id
     return (id, page)
   }
 

@@ -89,7 +89,7 @@ extension WriteBatch {
         addLive(tree, -1)
       }
       if makeSpace(leaf, length - leaf.view.prefixLength, value) {
-        leaf.insert(at: index, key, length, value: value)
+        leaf.insert(at: index, key, length, value: value, isCached: exchange(&descent.lastCopy, with: 0) == id)
         addLive(tree, +1)
         descent.noteInsert(leaf: id, index: index)
         return
