@@ -51,8 +51,9 @@ struct Failure: Error {
     case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
     case .unsupportedVersion, .oldFormat: self.init(NT_VERSION, error.description)
     case .cannotConvert(_, _, let code), .cannotCopy(_, _, let code):
-      // Callers take ENOTSUP for a file that cannot be shared.
-      self.init(code == ENOSPC || code == EDQUOT ? NT_NO_SPACE : NT_IO, error, code == ENOTSUP ? EIO : code)
+      // Callers take ENOTSUP for a file that cannot be shared, and ENOENT for one that a writer has yet to create.
+      let reported = code == ENOTSUP || code == ENOENT ? EIO : code
+      self.init(code == ENOSPC || code == EDQUOT ? NT_NO_SPACE : NT_IO, error, reported)
     case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval:
       self.init(NT_INVALID, error.description)
     case .inUse, .oldFileInUse: self.init(NT_BUSY, error.description)

@@ -128,11 +128,18 @@ extension DatabaseCommand {
     let source = try entries(of: file(in: line.arguments[0]))
     defer { source.close() }
     let bar = ProgressLine("compacted")
-    do { try source.compact(to: line.arguments[1], pageSize: pageSize) { bar.show($0) } } catch {
-      throw .failed("\(error)")
+    do throws(SnapshotError) {
+      try source.compact(to: line.arguments[1], pageSize: pageSize) { bar.show($0) }
+    } catch {
+      throw failure(error, compactingTo: line.arguments[1])
     }
     bar.end()
     print("\(line.arguments[1]): \(size(line.arguments[1])) bytes, was \(size(source.path))")
+  }
+
+  private static func failure(_ error: SnapshotError, compactingTo output: String) -> Failure {
+    guard case .database(.corrupt) = error else { return .failed("cannot write \(output): \(error)") }
+    return .failed("\(error). Save the intact pages with needletail db backup --skip-damaged, and restore them")
   }
 
   static let restore = DatabaseCommand(

@@ -105,7 +105,9 @@ extension DatabaseCommand {
     guard line.arguments.count >= 2 else { throw .usage("arguments are missing") }
     let path = try file(in: line.arguments[0])
     if let version = OldDatabase.version(ofFileAt: path) {
-      throw .failed("\(DatabaseError.oldFormat(path: path, version: version))")
+      throw .failed(
+        "\(DatabaseError.oldFormat(path: path, version: version)). If it is corrupt, use this command of the older release"
+      )
     }
     let file = try RawDatabaseFile(path, pageSize: try line.pageSize(.rawPageSize))
     defer { file.close() }

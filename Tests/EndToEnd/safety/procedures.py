@@ -143,9 +143,10 @@ def read_from_snapshot(testbed: Testbed, file: Path, key: bytes) -> bytes | None
 def roll_back(node: Node) -> Path:
     """The steps of docs/upgrading.md for a stopped member. Returns the snapshot that its database has passed through."""
     snapshot, restored = node.folder / f"{node.name}-rollback.snapshot", database(node).with_name("db.new")
-    for command in ([node.program, "db", "backup", node.data, snapshot, ALLOW_INCOMPLETE], [previous_server(), "db", "restore", snapshot, restored]):
-        done = run(*command)
-        assert done.returncode == 0, done.stderr
+    saved = run(node.program, "db", "backup", node.data, snapshot, ALLOW_INCOMPLETE)
+    assert saved.returncode == 0, saved.stderr
+    loaded = run(previous_server(), "db", "restore", snapshot, restored)
+    assert loaded.returncode == 0, loaded.stderr
     restored.replace(database(node))
     return snapshot
 

@@ -75,3 +75,9 @@ def test_reader_warns_once_and_changes_nothing(file: Path) -> None:
     assert done.stdout.split() == [str(ENTRIES), "0"]
     assert done.stderr.count("temporary copy") == 1, done.stderr
     assert file.read_bytes() == before
+
+
+def test_missing_temporary_directory_is_not_a_missing_database(file: Path) -> None:
+    program = f"import os\nos.environ['TMPDIR'] = {str(file.parent / 'missing')!r}\n" + READ
+    done = python(SITE, program, file.parent)
+    assert "DiskError" in done.stderr and "TMPDIR" in done.stderr, done.stderr
