@@ -84,7 +84,7 @@ func fuzzOldFile(_ bytes: UnsafeRawBufferPointer) {
     precondition(report.isClean, "the copy is corrupt: \(report.problems)")
     precondition(found == wanted, "the copy has other entries")
   } catch {
-    fatalError("a sound file is refused: \(error)")
+    fatalError("a sound file is rejected: \(error)")
   }
 }
 

@@ -134,7 +134,7 @@ struct ConversionTests {
     #expect(try writer.digest() == Digest() && writer.conversion == nil && writer.lives == 1)
   }
 
-  // MARK: Refusals
+  // MARK: Rejections
 
   @Test(arguments: ["writer", "participant", "reader"]) func aProcessOfAnOldReleaseIsNamed(_ holder: String) throws {
     let fixture = try OldFixture(.killed)

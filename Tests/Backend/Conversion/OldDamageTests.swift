@@ -29,7 +29,7 @@ struct OldDamageTests {
     }
   }
 
-  private func expectRefusal(_ bytes: Data, _ isExpected: (DatabaseError) -> Bool) throws {
+  private func expectRejection(_ bytes: Data, _ isExpected: (DatabaseError) -> Bool) throws {
     let fixture = try OldFixture(bytes: bytes)
     for mode in [AccessMode.turnWriter, .reader] {
       let error = try #require(throws: DatabaseError.self) { try fixture.open(mode) }
@@ -75,7 +75,7 @@ struct OldDamageTests {
       var bytes = whole
       damage(&bytes)
       bytes.sealOldPage(at: page, pageSize: 4096)
-      try expectRefusal(bytes) { if case .corrupt(_, reason) = $0 { true } else { false } }
+      try expectRejection(bytes) { if case .corrupt(_, reason) = $0 { true } else { false } }
       #expect(try OldFixture(bytes: bytes).old().check().problems.first?.reason == reason)
     }
   }
@@ -90,7 +90,7 @@ struct OldDamageTests {
     }
     bytes.replaceSubrange(references[1]..<references[1] + 16, with: bytes[references[0]..<references[0] + 16])
     bytes.sealOldPage(at: references[1] & ~4095, pageSize: 4096)
-    try expectRefusal(bytes) { if case .corrupt(_, .sharedPage) = $0 { true } else { false } }
+    try expectRejection(bytes) { if case .corrupt(_, .sharedPage) = $0 { true } else { false } }
   }
 
   @Test func skippingDamageLosesOnlyWhatItLists() throws {
@@ -98,7 +98,7 @@ struct OldDamageTests {
     let at = try Places(bytes)
     // A leaf, and both bitmaps.
     for offset in [at.leaf, 2 * 4096, 3 * 4096] { bytes[offset + 100] ^= 1 }
-    try expectRefusal(bytes) { $0 == .corrupt(page: 3, reason: .checksum) }
+    try expectRejection(bytes) { $0 == .corrupt(page: 3, reason: .checksum) }
     let fixture = try OldFixture(bytes: bytes)
     let old = try fixture.old(skipsDamage: true)
     let lost = UInt64(bytes.number(at: at.leaf + 20, as: UInt16.self))
@@ -113,7 +113,7 @@ struct OldDamageTests {
   @Test func aTruncatedFileIsAnErrorAndNoSignal() throws {
     let whole = try OldFile.small.bytes()
     for length in [4096, 9000, whole.count / 2] {
-      try expectRefusal(whole.prefix(length), isNoValidMeta)
+      try expectRejection(whole.prefix(length), isNoValidMeta)
       let old = try OldFixture(bytes: whole.prefix(length)).old(skipsDamage: true)
       #expect(try old.digest().entries + old.losses.reduce(0) { $0 + $1.entries } == OldFile.small.digest.entries)
     }
@@ -136,7 +136,7 @@ struct OldDamageTests {
     var (newer, older) = (try OldFile.killed.bytes(), try OldFile.killed.bytes())
     newer.resetBytes(in: 0..<4096)
     older.resetBytes(in: 4096..<8192)
-    try expectRefusal(newer, isNoValidMeta)
+    try expectRejection(newer, isNoValidMeta)
     #expect(try OldFixture(bytes: older).open(.writer).digest() == OldFile.killed.digest)
   }
 
@@ -146,7 +146,7 @@ struct OldDamageTests {
     bytes[at.meta + 100] ^= 1
     bytes[at.leaf + 14] = 1
     bytes.sealOldPage(at: at.leaf, pageSize: 4096)
-    try expectRefusal(bytes, isNoValidMeta)
+    try expectRejection(bytes, isNoValidMeta)
   }
 
   /// The version, the page size, the counters, the pages, the trees, a name's length, a root and its level.
@@ -157,7 +157,7 @@ struct OldDamageTests {
       var bytes = try OldFile.small.bytes()
       bytes.store(UInt32.max, at: meta + field)
       bytes.sealOldMeta(at: meta)
-      try expectRefusal(bytes, isNoValidMeta)
+      try expectRejection(bytes, isNoValidMeta)
     }
   }
 
@@ -173,7 +173,7 @@ struct OldDamageTests {
     let pages = try pagesInUse(whole).map { $0 * pageSize }.filter {
       whole.number(at: $0 + 4, as: UInt32.self) * pageSize == $0
     }
-    var refusals = 0
+    var rejections = 0
     for round in 0..<(seed % 4 == 0 ? 8 : 25) {
       var bytes = whole
       let page = random.pick(pages)
@@ -190,11 +190,11 @@ struct OldDamageTests {
         let reader = try fixture.open(.reader)
         #expect(try reader.digest() == (forges ? found : file.digest) && reader.check().isClean, "round \(round)")
       } catch DatabaseError.corrupt {
-        refusals += 1
+        rejections += 1
         #expect(!salvage.losses.isEmpty && fixture.isUnchanged, "round \(round)")
       }
     }
-    #expect(refusals > 0)
+    #expect(rejections > 0)
   }
 }
 

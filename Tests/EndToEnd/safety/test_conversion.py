@@ -1,4 +1,4 @@
-"""Database files of earlier releases: the commands that read them as they are, their conversion, and its refusals."""
+"""Database files of earlier releases: the commands that read them as they are, their conversion, and its rejections."""
 
 import contextlib
 import os
@@ -191,10 +191,10 @@ def test_kill_at_each_step_loses_nothing(db: Commands, old: Path, tmp_path: Path
     assert outcomes[True] >= 3 and outcomes[False] >= 1
 
 
-# Refusals
+# Rejections
 
 
-def assert_refused(db: Commands, file: Path, *words: str, wrapper: Sequence[str] = ()) -> None:
+def assert_rejected(db: Commands, file: Path, *words: str, wrapper: Sequence[str] = ()) -> None:
     with unchanged(file):
         done = db.convert(file, wrapper)
     assert done.returncode == 1 and all(word in done.stderr for word in words), done.stderr
@@ -231,26 +231,26 @@ def full_disk(folder: Path, source: Path) -> Iterator[Path]:
 
 def test_older_process_prevents_the_conversion(db: Commands, old: Path, previous_release: Path) -> None:
     with exporting(previous_release, old):
-        assert_refused(db, old, "earlier release", "stop that process")
+        assert_rejected(db, old, "earlier release", "stop that process")
 
 
 def test_compact_is_the_remedy_for_a_full_disk(db: Commands, old: Path, tmp_path: Path) -> None:
     with full_disk(tmp_path, old.parent) as folder:
-        assert_refused(db, folder / old.name, "No space left", REMEDY)
+        assert_rejected(db, folder / old.name, "No space left", REMEDY)
         db("compact", folder / old.name, tmp_path / "new")
     assert db("export", tmp_path / "new") == db("export", old)
 
 
 def test_directory_that_cannot_be_written(db: Commands, old: Path) -> None:
     old.parent.chmod(0o500)
-    assert_refused(db, old, "Permission denied", REMEDY, wrapper=without("dac_override"))
+    assert_rejected(db, old, "Permission denied", REMEDY, wrapper=without("dac_override"))
     old.parent.chmod(0o700)
 
 
 @needs_root
 def test_owner_is_kept_or_prevents_the_conversion(db: Commands, old: Path) -> None:
     os.chown(old, 12345, 54321)
-    assert_refused(db, old, "owner", REMEDY, wrapper=without("chown"))
+    assert_rejected(db, old, "owner", REMEDY, wrapper=without("chown"))
     assert db.convert(old).returncode == 0
     assert (old.stat().st_uid, old.stat().st_gid, is_old(old)) == (12345, 54321, False)
 
@@ -259,13 +259,13 @@ def test_file_that_is_a_mount_point(db: Commands, old: Path) -> None:
     wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-ec", 'mount --no-mtab --bind "$0" "$0"; exec "$@"', str(old)]
     if (attempt := run(*wrapper, "true")).returncode:
         pytest.skip(f"cannot create a mount namespace: {attempt.stderr.strip()}")
-    assert_refused(db, old, "mount point", REMEDY, wrapper=wrapper)
+    assert_rejected(db, old, "mount point", REMEDY, wrapper=wrapper)
 
 
 def test_corrupt_page_is_reported_and_can_be_skipped(db: Commands, old_db: Commands, old: Path, tmp_path: Path) -> None:
     # This value has pages of its own, in both trees.
     corrupt(old, b"value-0010")
-    assert_refused(db, old, "corrupt", "--skip-damaged")
+    assert_rejected(db, old, "corrupt", "--skip-damaged")
     with unchanged(old):
         assert "2 problems" in db.run("check", old).stderr
         for command in ("backup", "compact"):
@@ -314,7 +314,7 @@ def test_member_with_a_corrupt_old_file_is_rescued(stopped: Node) -> None:
     assert database(stopped).with_name("db.damaged").read_bytes() == damaged
 
 
-def test_refused_conversion_starts_no_rescue(stopped: Node, previous_release: Path, tmp_path: Path) -> None:
+def test_rejected_conversion_starts_no_rescue(stopped: Node, previous_release: Path, tmp_path: Path) -> None:
     with exporting(previous_release, database(stopped)), unchanged(database(stopped)):
         assert_exits_with(stopped.start(), "stop that process")
     with full_disk(tmp_path, stopped.data) as folder, unchanged(folder / "member/db"):
@@ -368,7 +368,7 @@ def test_linked_rows_that_move_into_their_leaves(server: Node, previous_release:
 def test_conversion_takes_no_room_from_the_quota(
     server: Node, previous_release: Path, db: Commands, old_db: Commands, tmp_path: Path, by: str
 ) -> None:
-    """Small entries in full pages grow the most. `db compact` after a refused start leaves what a kill after the rename does."""
+    """Small entries in full pages grow the most. `db compact` after a rejected start leaves what a kill after the rename does."""
     server.start(program=str(previous_release)).ready()
     load(server, {b"%012x" % (number * 0x9E3779B97F4B % 2**48): b"" for number in range(10_000)})
     assert server.stop() == 0
