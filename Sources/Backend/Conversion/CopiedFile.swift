@@ -38,7 +38,7 @@ struct CopiedFile {
     return lock
   }
 
-  /// Maps the copy that `lock` has open, and takes over `lock`. Nobody writes a copy, so nothing is locked.
+  /// Maps the copy that `lock` has open, and takes over `lock`. A copy has no writer, so nothing is locked.
   func open(_ lock: FileLock, path: String, _ options: DatabaseOptions) throws(DatabaseError) -> FilePageStore {
     let descriptor = fcntl(lock.borrowedDescriptor, F_DUPFD_CLOEXEC, 0)
     do throws(DatabaseError) {

@@ -84,7 +84,7 @@ public struct DatabaseOptions: Sendable {
   /// last with `total`. The new file is synced after that.
   package var conversionProgress: (@Sendable (_ entries: UInt64, _ total: UInt64) -> Void)?
   var conversionSystem = ConversionSystem()
-  /// For a conversion's new file, which nobody else sees until the conversion has synced it. So its writer syncs nothing,
+  /// For a conversion's new file, which no other open sees until the conversion has synced it. So its writer syncs nothing,
   /// and begins no new range of transactions.
   var isCopy = false
   /// Replaces `updateMemory` with a fixed limit on the bytes of dirty pages.
