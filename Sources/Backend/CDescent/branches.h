@@ -77,8 +77,8 @@ NT_INLINE long find_in_block(const uint64_t *heads, long n, long first, uint64_t
 NT_INLINE bool step_to_block(Pages *pages, Lookup *lookup, long level, Way way) {
   const void *page = lookup->page;
   const long n = lookup->count = count_of(page), prefix = prefix_of(page);
-  // One load covers the type and the level. Counts of 2 bytes end by byte 14.5 n + 101 of a branch, and with its slots a
-  // valid one has at least 16 n + 70 bytes.
+  // One load covers the type and the level. Counts of 2 bytes end by byte 14.5 n + 101 of a branch, and a
+  // valid one has more than 16 n + 70 bytes.
   if (unlikely(u32(page + NUMBER_AT) != lookup->id) || unlikely(u16(page + TYPE_AT) != (BRANCH | level << 8)) ||
       unlikely(n * 16 + 70 > pages->size) || unlikely(prefix > lookup->length))
     return end(lookup, NT_UNUSUAL);

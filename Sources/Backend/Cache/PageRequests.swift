@@ -156,8 +156,8 @@ extension PageSource {
   @inline(__always) func run(_ index: Int, of leaf: LeafPage) -> (first: PageID, pages: Int, length: Int)? {
     let record = leaf.recordOffset(index, count: leaf.count)
     guard leaf.isRecordInside(record, pageSize: pageSize), let run = leaf.overflow(at: record),
-      run.length <= UInt64(Int32.max), UInt64(run.first) &+ pages(of: run) <= UInt64(limit)
+      let pages = try? run.checkedPages(shift: shift, limit: limit)
     else { return nil }
-    return (run.first, Int(truncatingIfNeeded: pages(of: run)), Int(truncatingIfNeeded: run.length))
+    return (run.first, pages, run.length)
   }
 }

@@ -87,7 +87,7 @@ package final class ResidencyGuard {
       PageSource(
         base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
         scratch: nil))
-    if !isKnown { remember(run.first, of: source) }
+    if !isKnown, verified.contains(run.first) { remember(run.first, of: source) }
   }
 
   private func borrow(_ bytes: Range<Int>, of source: PageSource) {

@@ -113,7 +113,7 @@ public final class Database: @unchecked Sendable {
     space = opened.free
     writer = Writer(
       newest: first, published: PublishedPages(opened.free), snapshots: snapshots, names: names,
-      checkpoints: CheckpointState(opened.meta, slot: opened.slot))
+      checkpoints: CheckpointState(opened), unsynced: UnsyncedState(opened))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self

@@ -34,7 +34,6 @@ enum Mutant: String, CaseIterable, Sendable {
   case lastLeafTakesAnyKey
   case cursorFollowsOthers
   case replacedValueKept
-  case freedRunUnchecked
   case movedRunFreed
   case movedRunLeaked
   case movedRunReborn
@@ -124,6 +123,20 @@ enum Mutant: String, CaseIterable, Sendable {
   case renameNotSynced
   case freshCopyTrusted
   case copyKeepsEmptySlot
+  case parentChecksumIgnored
+  case rootChecksumIgnored
+  case valuePassesAsPage
+  case scrubsStalePages
+  case olderUnsyncedCommitUsed
+  case unsyncedPagesTrusted
+  case unsyncedValuesTrusted
+  case replacedPagesStayLive
+  case unsyncedCommitOvertaken
+  case oneUnsyncedMeta
+  case recoveredPagesNotRewritten
+  case unsyncedMetaKeptAfterFailure
+  case handoverOfUnsyncedCommit
+  case killedWriterNotSynced
 }
 
 #if Mutants

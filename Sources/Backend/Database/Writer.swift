@@ -28,6 +28,7 @@ extension Database {
     var needsBarrier = true
     var names: TreeNames
     var checkpoints: CheckpointState
+    var unsynced: UnsyncedState
     /// The checkpoint that was found on opening, until `settle` has made it safe to write.
     var unsettled: Meta?
     /// Why writes are rejected, if they are.

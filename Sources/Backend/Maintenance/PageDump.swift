@@ -36,24 +36,23 @@ package struct PageDump {
 
   private mutating func describe() {
     let header = PageHeader(page)
-    switch PageType(rawValue: header.type) {
+    // A page of a large value has no header. Either field alone may be corrupt.
+    let isPage = UInt64(header.id) == number || header.checksum(pageSize: pageSize) == header.crc
+    switch isPage ? PageType(rawValue: header.type) : nil {
     case .leaf: describeLeaf()
     case .branch: describeBranch()
-    case .overflow: describeOverflow()
     case .bitmap: describeBitmap()
+    case nil where UnsafeRawBufferPointer(start: page, count: pageSize).allSatisfy { $0 == 0 }:
+      line("page \(number): all zeros: never written, or part of a large value")
     case nil:
-      line("page \(number): of no type that exists (\(header.type))")
-      let bytes = UnsafeRawBufferPointer(start: page, count: pageSize)
-      if bytes.allSatisfy({ $0 == 0 }) {
-        line("  all zeros: never written")
-      } else {
-        dumpStart()
-      }
+      line("page \(number): no valid header: part of a large value, or corrupt")
+      dumpStart()
     }
   }
 
-  private mutating func describeHeader(_ kind: String, checksum: UInt32) {
+  private mutating func describeHeader(_ kind: String) {
     let header = PageHeader(page)
+    let checksum = header.checksum(pageSize: pageSize)
     line("page \(number): \(kind)")
     let verdict = checksum == header.crc ? "right" : "WRONG, the contents give \(hex(checksum))"
     line("  checksum     \(hex(header.crc)), \(verdict)")
@@ -72,8 +71,7 @@ package struct PageDump {
     let header = PageHeader(page)
     let leaf = LeafPage(page)
     describeHeader(
-      "leaf of tree \(header.tree)\(header.level == 0 ? "" : ", level \(header.level): WRONG, leaves have 0")",
-      checksum: header.checksum(pageSize: pageSize))
+      "leaf of tree \(header.tree)\(header.level == 0 ? "" : ", level \(header.level): WRONG, leaves have 0")")
     guard leaf.isWellFormed(pageSize: pageSize) else { return outside("\(leaf.count) entries") }
     describeSpace(lower: leaf.lower)
     line("  prefix       \(show(leaf.prefix, leaf.prefixLength))")
@@ -95,8 +93,9 @@ package struct PageDump {
     let start = page + leaf.valueOffset(record)
     guard leaf.isOverflow(record) else { return show(start, leaf.storedValueLength(record)) }
     let run = OverflowReference(start)
-    let pages = run.length <= UInt64(Int32.max) ? OverflowReference.pages(length: run.length, pageSize: pageSize) : 0
-    return "\(run.length) bytes in \(pages) pages from page \(run.first), checksum \(hex(run.crc))"
+    let pages = run.pages(shift: UInt64(pageSize.trailingZeroBitCount))
+    return "\(run.length) bytes in \(pages) pages from page \(run.first), checksum \(hex(run.crc)), "
+      + "transaction \(run.born)"
   }
 
   private mutating func describeSpace(lower: Int) {
@@ -122,7 +121,7 @@ package struct PageDump {
     let header = PageHeader(page)
     let branch = BranchPage(page)
     describeHeader(
-      "branch of tree \(header.tree), level \(header.level)", checksum: header.checksum(pageSize: pageSize))
+      "branch of tree \(header.tree), level \(header.level)")
     guard header.level > 0, branch.isWellFormed(pageSize: pageSize) else {
       return outside("\(branch.count) separators at level \(header.level)")
     }
@@ -139,24 +138,15 @@ package struct PageDump {
         let length = branch.copySeparator(i - 1, to: buffer)
         from = "  from \(show(UnsafeRawPointer(buffer), length))"
       }
-      line("    \(i)  page \(branch.child(i)), \(branch.liveCount(i)) entries\(from)")
+      line("    \(i)  page \(branch.child(i)), checksum \(hex(branch.checksum(i))), \(branch.liveCount(i)) entries\(from)")
     }
   }
 
   // MARK: Others
 
-  private mutating func describeOverflow() {
-    let header = PageHeader(page)
-    describeHeader(
-      "first of \(header.upper) pages that hold one value, written by tree \(header.tree)",
-      checksum: header.overflowChecksum)
-    line("  (the checksum covers the header; the value's stands in the leaf that refers to it)")
-    line("  value        \(show(page + headerSize, pageSize - headerSize))")
-  }
-
   private mutating func describeBitmap() {
     let header = PageHeader(page)
-    describeHeader("bitmap of a group of pages", checksum: header.checksum(pageSize: pageSize))
+    describeHeader("bitmap of a group of pages")
     let bits = FileLayout.groupPages(pageSize: pageSize)
     // The bitmap pages of wide groups record their group number.
     let group = header.wideGroup != 0 ? header.wideGroup : Int(number) / bits
@@ -177,7 +167,7 @@ package struct PageDump {
   }
 
   private mutating func dumpStart() {
-    for row in stride(from: 0, to: min(256, pageSize), by: 16) {
+    for row in stride(from: 0, to: showsAll ? pageSize : 256, by: 16) {
       let digits = (row..<row + 16).map { byte in
         let text = String(page.byte(byte), radix: 16)
         return text.count == 1 ? "0" + text : text
@@ -230,7 +220,7 @@ package enum MetaDump {
     }
     var text = "meta page \(slot)\n  checkpoint   \(meta.checkpoint)\n  transaction  \(meta.transaction)\n"
     text += "  pages        \(meta.pages)\n  store id     \(String(meta.storeID, radix: 16))\n"
-    text += "  user words   \(meta.words.map { "\($0)" }.joined(separator: " "))\n"
+    text += "  user words   \(meta.wordList.map { "\($0)" }.joined(separator: " "))\n"
     for (i, tree) in meta.trees.enumerated() {
       let name = Array(tree.name.utf8).withUnsafeBytes { PageDump.quoted($0) }
       text += "  tree \(i)       \(name): "

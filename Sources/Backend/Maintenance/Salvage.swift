@@ -2,7 +2,6 @@
 // signal. Each page is verified as on a first read, and an invalid one is skipped with its subtree. The file is not
 // opened as a database, because its free space is irrelevant.
 
-import CNeedletail
 import Glibc
 
 /// Used by one thread.
@@ -37,8 +36,14 @@ package final class Salvage {
       let found = try Database.chooseMeta(fileSize: .max, path: path) {
         (try? reader.read(offset: UInt64($0), count: metaSize))?.baseAddress
       }
-      meta = found.meta
       geometry = try PageGeometry(pageSize: found.pageSize)
+      // Without the checkpoint's bitmap, nothing shows whether a later commit is complete.
+      var free = FreeSpace(geometry: geometry, pages: 0, firstWide: found.meta.firstWide)
+      var unsynced: UnsyncedCommit?
+      if (try? Database.loadBitmap(&free, found.meta, area: found.slot, reader.read)) != nil {
+        unsynced = .newest(after: found.meta, reaching: free.live, geometry, fileSize: store.size, reader.read)
+      }
+      meta = unsynced?.meta ?? found.meta
       self.reader = reader
     } catch {
       store.close()
@@ -46,7 +51,7 @@ package final class Salvage {
     }
     self.store = store
     pageSize = geometry.pageSize
-    words = meta.words
+    words = meta.wordList
     trees = meta.trees.map(\.name)
   }
 
@@ -59,7 +64,8 @@ package final class Salvage {
     for (i, tree) in meta.trees.enumerated() where tree.root.page != 0 {
       self.tree = i
       lastKey = []
-      try visit(tree.root.page, level: Int(tree.root.level), entries: tree.root.live, { _ in nil }, body)
+      let root = BranchChild(id: tree.root.page, live: tree.root.live, checksum: tree.root.checksum)
+      try visit(root, level: Int(tree.root.level), { _ in nil }, body)
     }
   }
 
@@ -69,37 +75,33 @@ package final class Salvage {
 
   /// Visits a subtree. Levels strictly decrease, so this terminates on any file.
   private func visit<E: Error>(
-    _ id: PageID, level: Int, entries: UInt64, _ fault: (UnsafeRawPointer) -> CorruptionReason?,
+    _ child: BranchChild, level: Int, _ fault: (UnsafeRawPointer) -> CorruptionReason?,
     _ body: (Int, UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws(E) -> Void
   ) throws(E) {
+    let id = child.id
     let page = UnsafeMutableRawPointer.allocate(byteCount: pageSize, alignment: 64)
     defer { page.deallocate() }
     do throws(DatabaseError) {
       guard id < PageID(meta.pages) else { throw .corrupt(page: id, reason: .pageOutOfFile) }
       let bytes = try reader.read(offset: UInt64(id) << geometry.shift, count: pageSize)
       page.copyMemory(from: bytes.baseAddress.unsafelyUnwrapped, byteCount: pageSize)
-      if let reason = problem(of: UnsafeRawPointer(page), id, level: level) ?? fault(UnsafeRawPointer(page)) {
+      if let reason = problem(of: UnsafeRawPointer(page), child, level: level) ?? fault(UnsafeRawPointer(page)) {
         throw .corrupt(page: id, reason: reason)
       }
     } catch {
-      return lose(id, entries, error.description)
+      return lose(id, child.live, error.description)
     }
     if level == 0 { return try visit(LeafPage(UnsafeRawPointer(page)), id, body) }
     let branch = BranchPage(UnsafeRawPointer(page))
     for i in 0...branch.count {
-      try visit(
-        branch.child(i), level: level - 1, entries: branch.liveCount(i),
-        { branch.fault(ofChild: i, $0, self.geometry) }, body)
+      try visit(branch.reference(i), level: level - 1, { branch.fault(ofChild: i, $0, self.geometry) }, body)
     }
   }
 
-  private func problem(of page: UnsafeRawPointer, _ id: PageID, level: Int) -> CorruptionReason? {
-    let header = PageHeader(page)
-    guard header.checksum(pageSize: pageSize) == header.crc else { return .checksum }
-    guard header.id == id else { return .identity }
-    guard header.kind == PageHeader.kind(level: level), header.tree == UInt8(tree) else { return .kind }
-    guard header.transaction <= meta.transaction else { return .transaction }
-    return geometry.fault(in: page, level: level)
+  private func problem(of page: UnsafeRawPointer, _ child: BranchChild, level: Int) -> CorruptionReason? {
+    if let reason = geometry.fault(in: page, id: child.id, level: level, checksum: child.checksum) { return reason }
+    guard PageHeader(page).tree == UInt8(tree) else { return .kind }
+    return PageHeader(page).transaction <= meta.transaction ? nil : .transaction
   }
 
   private func visit<E: Error>(
@@ -150,22 +152,13 @@ package final class Salvage {
 
   /// Reads an overflow value. The buffer grows as data arrives, because the reference's length is not trusted.
   private func value(_ run: OverflowReference) throws(DatabaseError) -> [UInt8] {
-    guard run.length <= UInt64(Int32.max),
-      UInt64(run.first) + OverflowReference.pages(length: run.length, pageSize: pageSize) <= meta.pages
-    else { throw .corrupt(page: run.first, reason: .pageOutOfFile) }
-    let end = headerSize + Int(run.length)
+    _ = try run.checkedPages(shift: geometry.shift, limit: PageID(meta.pages))
     var bytes: [UInt8] = []
-    while bytes.count < end {
-      let count = min(end - bytes.count, DirectReader.readMax)
-      let offset = UInt64(run.first) << geometry.shift + UInt64(bytes.count)
-      bytes.append(contentsOf: try reader.read(offset: offset, count: count))
+    try run.verify(shift: geometry.shift) { (offset, count) throws(DatabaseError) in
+      let piece = try reader.read(offset: offset, count: count)
+      bytes += piece
+      return piece
     }
-    let crc = bytes.withUnsafeBytes { bytes -> UInt32? in
-      guard let start = bytes.baseAddress, PageHeader(start).id == run.first else { return nil }
-      return nt_crc32c(0, start + headerSize, Int(run.length))
-    }
-    guard crc == run.crc else { throw .corrupt(page: run.first, reason: .checksum) }
-    bytes.removeFirst(headerSize)
     return bytes
   }
 }

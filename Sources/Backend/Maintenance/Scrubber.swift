@@ -10,7 +10,6 @@
 // A step reads up to 64 leaves of one branch, in file order, and their overflow values. The meta and bitmap pages
 // follow the last tree (`Scrubber+Checkpoints`).
 
-import CNeedletail
 import Glibc
 
 /// Used by one thread.
@@ -122,7 +121,9 @@ package final class Scrubber {
     if root.page == 0 {
       nextTree()
     } else if root.level == 0 {
-      if let leaf = fetch(root.page, level: 0, parent: view.transaction) { checkValues(LeafPage(leaf)) }
+      if let leaf = fetch(root.page, level: 0, parent: (view.transaction, root.checksum)) {
+        checkValues(LeafPage(leaf))
+      }
       nextTree()
     } else {
       descend(root)
@@ -141,7 +142,7 @@ package final class Scrubber {
   private func descend(_ root: TreeRoot) {
     var id = root.page
     var level = Int(root.level)
-    var parent = view.transaction
+    var parent: Parent = (view.transaction, root.checksum)
     // The first key after this subtree, or empty if it is the last.
     var end: [UInt8] = []
     while true {
@@ -154,7 +155,7 @@ package final class Scrubber {
       let index = childIndex(branch)
       if level == 1 { return scan(branch, from: index, end: end) }
       if index < branch.count { end = separator(branch, index) }
-      parent = branch.header.transaction
+      parent = (branch.header.transaction, branch.checksum(index))
       id = branch.child(index)
       level -= 1
     }
@@ -190,17 +191,18 @@ package final class Scrubber {
 
   private func scan(_ branch: BranchPage, from first: Int, end: [UInt8]) {
     let last = min(branch.count, first + Self.leavesMax - 1)
-    let parent = branch.header.transaction
+    let transaction = branch.header.transaction
     // Copy what is needed of the branch, because the leaves overwrite the page buffer.
     let children = (first...last).map { i in
-      (id: branch.child(i), behind: i < branch.count ? separator(branch, i) : end)
+      (id: branch.child(i), checksum: branch.checksum(i), behind: i < branch.count ? separator(branch, i) : end)
     }
     var leaves: [PageID: [UInt8]] = [:]
-    let inOrder = children.map(\.id).sorted()
-    for (i, id) in inOrder.enumerated() {
+    let inOrder = children.sorted { $0.id < $1.id }
+    let ids = inOrder.map(\.id)
+    for (i, id) in ids.enumerated() {
       if i % Self.leavesBetweenPauses == 0, i > 0 { pause() }
-      readAhead(inOrder[i...])
-      guard let leaf = fetch(id, level: 0, parent: parent) else { continue }
+      readAhead(ids[i...])
+      guard let leaf = fetch(id, level: 0, parent: (transaction, inOrder[i].checksum)) else { continue }
       // Most leaves have no overflow values.
       if hasOverflow(LeafPage(leaf)) {
         leaves[id] = [UInt8](UnsafeRawBufferPointer(start: leaf, count: geometry.pageSize))
@@ -247,6 +249,8 @@ package final class Scrubber {
   // MARK: Reading
 
   typealias Problem = (reason: CorruptionReason?, error: String?)
+  /// The transaction of a page's parent, and the checksum that it has for the page.
+  private typealias Parent = (transaction: UInt64, checksum: UInt32)
 
   private func report(_ id: PageID, _ reason: CorruptionReason, _ error: String?) {
     let names = view.treeNames
@@ -255,7 +259,7 @@ package final class Scrubber {
   }
 
   /// Reads a tree page from disk into the page buffer and verifies it. Reports it and returns nil if it is corrupt.
-  private func fetch(_ id: PageID, level: Int, parent: UInt64) -> UnsafeRawPointer? {
+  private func fetch(_ id: PageID, level: Int, parent: Parent) -> UnsafeRawPointer? {
     guard let problem = problem(of: id, level: level, parent: parent) else { return UnsafeRawPointer(page) }
     // Read again, so that a transient failure is not reported.
     source.forget()
@@ -264,7 +268,7 @@ package final class Scrubber {
     return nil
   }
 
-  private func problem(of id: PageID, level: Int, parent: UInt64) -> Problem? {
+  private func problem(of id: PageID, level: Int, parent: Parent) -> Problem? {
     guard id != 0, id < view.snapshot.pointee.limit else { return (.pageOutOfFile, nil) }
     do throws(DatabaseError) {
       let bytes = try source.read(offset: UInt64(id) << geometry.shift, count: geometry.pageSize)
@@ -275,43 +279,24 @@ package final class Scrubber {
     step.pages += 1
     step.bytes += UInt64(geometry.pageSize)
     let header = PageHeader(UnsafeRawPointer(page))
-    guard header.checksum(pageSize: geometry.pageSize) == header.crc else { return (.checksum, nil) }
-    guard header.id == id else { return (.identity, nil) }
-    guard header.kind == PageHeader.kind(level: level), Int(header.tree) == tree else { return (.kind, nil) }
-    guard header.transaction <= parent else { return (.transaction, nil) }
-    return geometry.fault(in: UnsafeRawPointer(page), level: level).map { ($0, nil) }
+    let checksum = mutant(.scrubsStalePages) ? header.crc : parent.checksum
+    if let reason = geometry.fault(in: header.page, id: id, level: level, checksum: checksum) { return (reason, nil) }
+    guard Int(header.tree) == tree else { return (.kind, nil) }
+    return header.transaction <= parent.transaction ? nil : (.transaction, nil)
   }
 
   private func problem(of run: OverflowReference) -> Problem? {
-    guard run.length <= UInt64(Int32.max) else { return (.bounds, nil) }
-    let pages = OverflowReference.pages(length: run.length, pageSize: geometry.pageSize)
-    guard run.first != 0, UInt64(run.first) + pages <= UInt64(view.snapshot.pointee.limit) else {
-      return (.pageOutOfFile, nil)
-    }
-    let start = UInt64(run.first) << geometry.shift
-    let end = UInt64(headerSize) + run.length
-    var position: UInt64 = 0
-    var crc: UInt32 = 0
-    while position < end {
-      let count = Int(min(end - position, UInt64(DirectReader.readMax)))
-      do throws(DatabaseError) {
-        var bytes = try source.read(offset: start + position, count: count)
+    do throws(DatabaseError) {
+      step.pages += UInt64(try run.checkedPages(shift: geometry.shift, limit: view.snapshot.pointee.limit))
+      try run.verify(shift: geometry.shift) { (offset, count) throws(DatabaseError) in
         step.bytes += UInt64(count)
-        if position == 0 {
-          let header = PageHeader(bytes.baseAddress.unsafelyUnwrapped)
-          guard header.id == run.first else { return (.identity, nil) }
-          guard header.type == PageType.overflow.rawValue else { return (.kind, nil) }
-          guard header.isOverflowIntact else { return (.checksum, nil) }
-          bytes = UnsafeRawBufferPointer(rebasing: bytes[headerSize...])
-        }
-        if let base = bytes.baseAddress { crc = nt_crc32c(crc, base, bytes.count) }
-      } catch {
-        return (nil, error.description)
+        return try source.read(offset: offset, count: count)
       }
-      position += UInt64(count)
+      return nil
+    } catch {
+      guard case .corrupt(_, let reason) = error else { return (nil, error.description) }
+      return (reason, nil)
     }
-    step.pages += pages
-    return crc == run.crc ? nil : (.checksum, nil)
   }
 }
 

@@ -67,6 +67,7 @@ struct TreeChecker {
 
   /// The constraints on a subtree: its fence keys, and what its parent records about it.
   private struct Expectation {
+    var checksum: UInt32
     var level: Int
     var low: [UInt8]?
     var high: [UInt8]?
@@ -83,7 +84,8 @@ struct TreeChecker {
       return
     }
     let expected = Expectation(
-      level: Int(root.level), low: nil, high: nil, live: root.live, transaction: transaction, treePrefix: nil)
+      checksum: root.checksum, level: Int(root.level), low: nil, high: nil, live: root.live, transaction: transaction,
+      treePrefix: nil)
     visit(root.page, tree: id, expected)
   }
 
@@ -126,6 +128,8 @@ struct TreeChecker {
       return problem(id, .kind, "type \(header.type) level \(header.level), expected level \(expected.level)")
     }
     guard header.checksum(pageSize: geometry.pageSize) == header.crc else { return problem(id, .checksum) }
+    // The references in an older version lead to pages that have been freed or reused.
+    guard header.crc == expected.checksum else { return problem(id, .stale, "of transaction \(header.transaction)") }
     if header.tree != tree { problem(id, .kind, "page of tree \(header.tree) in tree \(tree)") }
     if header.transaction > expected.transaction {
       problem(id, .transaction, "\(header.transaction) under \(expected.transaction)")
@@ -176,8 +180,9 @@ struct TreeChecker {
       let key = key(of: leaf, i)
       if let previous, Self.compare(previous, key) >= 0 { problem(id, .order, "entry \(i)") }
       if !isInside(key, expected) { problem(id, .fences, "entry \(i)") }
-      if leaf.isOverflow(record) {
-        visitOverflow(OverflowReference(page + leaf.valueOffset(record)), leaf.header.transaction)
+      if let run = leaf.overflow(at: record) {
+        if run.born > leaf.header.transaction { problem(id, .transaction, "value of entry \(i)") }
+        visitOverflow(run)
       }
       if key.count > geometry.keyMax { checkLong(leaf, i, key) }
       previous = key
@@ -198,7 +203,7 @@ struct TreeChecker {
   ) {
     func fault(_ low: UnsafeRawBufferPointer?, _ high: UnsafeRawBufferPointer?) -> CorruptionReason? {
       let place = ParentConstraints(
-        tree: tree, live: expected.live, newest: expected.transaction, low: low, high: high,
+        checksum: expected.checksum, tree: tree, live: expected.live, newest: expected.transaction, low: low, high: high,
         prefix: 0...geometry.prefixMax)
       return geometry.fault(in: page, level: expected.level, under: place)
     }
@@ -230,23 +235,16 @@ struct TreeChecker {
     }
   }
 
-  private mutating func visitOverflow(_ run: OverflowReference, _ transaction: UInt64) {
-    let pages = OverflowReference.pages(length: run.length, pageSize: geometry.pageSize)
-    guard run.length <= UInt64(Int32.max), UInt64(run.first) + pages <= UInt64(source.limit) else {
+  private mutating func visitOverflow(_ run: OverflowReference) {
+    guard let pages = try? run.checkedPages(shift: geometry.shift, limit: source.limit) else {
       return problem(run.first, .pageOutOfFile)
     }
-    guard reach(run.first, count: Int(pages)) else { return }
-    report.trees[report.trees.count - 1].overflowPages += pages
-    source.willRead(run: run.first, pages: Int(pages))
-    let page = source.address(run.first)
-    let header = PageHeader(page)
-    guard header.id == run.first, header.type == PageType.overflow.rawValue else {
-      return problem(run.first, .identity, "overflow run")
+    guard reach(run.first, count: pages) else { return }
+    report.trees[report.trees.count - 1].overflowPages += UInt64(pages)
+    source.willRead(run: run.first, pages: pages)
+    if nt_crc32c(0, source.address(run.first), run.length) != run.crc {
+      problem(run.first, .checksum, "the value in pages \(run.first) to \(Int(run.first) + pages - 1)")
     }
-    guard header.isOverflowIntact else { return problem(run.first, .checksum, "header") }
-    if header.upper != pages { problem(run.first, .bounds, "\(header.upper) pages, the leaf says \(pages)") }
-    if header.transaction > transaction { problem(run.first, .transaction, "overflow run") }
-    if nt_crc32c(0, page + headerSize, Int(run.length)) != run.crc { problem(run.first, .checksum, "value") }
   }
 
   private mutating func visitBranch(
@@ -279,7 +277,7 @@ struct TreeChecker {
       below.level -= 1
       below.low = i > 0 ? contents.separators[i - 1] : expected.low
       below.high = i < contents.separators.count ? contents.separators[i] : expected.high
-      below.live = child.live
+      (below.checksum, below.live) = (child.checksum, child.live)
       below.transaction = branch.header.transaction
       below.treePrefix = expected.treePrefix ?? branch.prefixLength
       if let low = below.low, let high = below.high, Self.compare(low, high) >= 0 {

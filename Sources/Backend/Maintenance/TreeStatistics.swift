@@ -184,7 +184,7 @@ extension TreeStatistics {
     }
     guard let run = leaf.overflow(at: record) else { return }
     overflowValues += 1
-    overflowPages += OverflowReference.pages(length: run.length, pageSize: source.pageSize)
+    overflowPages += UInt64(run.pages(shift: source.shift))
   }
 
   /// Adds only the page and byte usage of `other`.

@@ -5,7 +5,8 @@ import Glibc
 struct BranchChild {
   var id: PageID
   var live: UInt64
-  /// Of a leaf in the file. A scratch leaf gets its summary with its number: see `BranchEditor.adopt`.
+  /// These two are for a page in the file. A scratch page gets them with its number: see `BranchEditor.adopt`.
+  var checksum: UInt32 = 0
   var summary: LeafSummary?
 }
 

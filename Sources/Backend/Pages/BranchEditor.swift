@@ -16,10 +16,15 @@ struct BranchEditor {
     page.setU32(BranchPage.childrenOffset(view.count) &+ i &* 4, child)
   }
 
-  /// Replaces the reference to a scratch page, which is about to be written as page `number`.
-  @inline(__always) func adopt(_ i: Int, as number: PageID, _ child: UnsafeRawPointer) {
-    setChild(i, number)
-    if view.level == 1 { setSummary(i, LeafPage(child).summary(pageSize: pageSize)) }
+  /// Replaces the reference to a scratch page that has been sealed.
+  @inline(__always) func adopt(_ i: Int, _ child: PageHeader) {
+    setChild(i, child.id)
+    setChecksum(i, child.crc)
+    if view.level == 1 { setSummary(i, LeafPage(child.page).summary(pageSize: pageSize)) }
+  }
+
+  @inline(__always) func setChecksum(_ i: Int, _ checksum: UInt32) {
+    page.setU32(BranchPage.checksumsOffset(view.count, level: view.level) &+ i &* 4, checksum)
   }
 
   @inline(__always) private func setSummary(_ i: Int, _ summary: LeafSummary) {
@@ -66,6 +71,7 @@ struct BranchEditor {
 extension BranchEditor {
   func set(_ i: Int, _ child: BranchChild) {
     setChild(i, child.id)
+    setChecksum(i, child.checksum)
     if let summary = child.summary { setSummary(i, summary) } else { setLiveCount(i, child.live) }
   }
 
@@ -151,7 +157,7 @@ extension BranchEditor {
   private func resize(_ gap: Range<Int>, to length: Int) {
     let (old, new) = (view.count, view.count - gap.count + length)
     let (level, prefixLength) = (view.level, view.prefixLength)
-    // The gap cuts each of the four arrays, which leaves five pieces. Piece k lies between cuts k and k + 1.
+    // The gap cuts each of the five arrays, which leaves six pieces. Piece k lies between cuts k and k + 1.
     func cut(_ k: Int, at i: Int, of n: Int) -> Int {
       switch k {
       case 0: BranchPage.headsOffset(n)
@@ -159,12 +165,13 @@ extension BranchEditor {
       case 2: BranchPage.childrenOffset(n) + 4 * (i + 1)
       case 3: BranchPage.countsOffset(n) + BranchPage.countWidth(level: level) * (i + 1)
       case 4: BranchPage.slotsOffset(n, level: level) + 2 * i
+      case 5: BranchPage.checksumsOffset(n, level: level) + 4 * (i + 1)
       default: BranchPage.prefixOffset(n, level: level) + prefixLength
       }
     }
-    for step in 0..<5 {
+    for step in 0..<6 {
       // In this order, a piece overwrites only those that have already moved.
-      let k = new > old ? 4 - step : step
+      let k = new > old ? 5 - step : step
       let (from, to) = (cut(k, at: gap.upperBound, of: old), cut(k, at: gap.lowerBound + length, of: new))
       if from != to { memmove(page + to, page + from, cut(k + 1, at: gap.lowerBound, of: old) - from) }
     }

@@ -1,13 +1,14 @@
-// A branch: n separators between n + 1 children, with the number of live entries under each child.
+// A branch: n separators between n + 1 children, with each child's checksum and the number of live entries under it.
 //
-//   header · samples u64[n/16] · pad to 64 · heads u64[n] · children u32[n+1] · counts[n+1] · slots u16[n] · prefix
-//   · free space · tails {u16 rest length, bytes past the head}
+//   header · samples u64[n/16] · pad to 64 · heads u64[n] · children u32[n+1] · counts[n+1] · slots u16[n]
+//   · checksums u32[n+1] · prefix · free space · tails {u16 rest length, bytes past the head}
 //
 // samples[j] = heads[16j + 15]: one cache line of them picks the block of 16 heads to search.
 // A separator's rest is its part after the prefix. A slot below 32 holds the length of a rest of at most 8 bytes, which
 // lies entirely in the head. Any other slot holds the offset of a tail.
 // Counts have the width that always suffices: a `LeafSummary` of 16 bits over leaves, u32 one level up, u64 above.
 // Child i holds the keys in [separator i−1, separator i).
+// A child's checksum tells its current version from an older one that a lost write has left. Only verification reads it.
 
 import CDescent
 import CNeedletail
@@ -31,7 +32,10 @@ struct BranchPage {
   @inline(__always) static func slotsOffset(_ n: Int, level: Int) -> Int {
     countsOffset(n) &+ (n &+ 1) &* countWidth(level: level)
   }
-  @inline(__always) static func prefixOffset(_ n: Int, level: Int) -> Int { slotsOffset(n, level: level) &+ n &* 2 }
+  @inline(__always) static func checksumsOffset(_ n: Int, level: Int) -> Int { slotsOffset(n, level: level) &+ n &* 2 }
+  @inline(__always) static func prefixOffset(_ n: Int, level: Int) -> Int {
+    checksumsOffset(n, level: level) &+ (n &+ 1) &* 4
+  }
 
   @inline(__always) var prefix: UnsafeRawPointer { page + Self.prefixOffset(count, level: level) }
   @inline(__always) var lower: Int { Self.prefixOffset(count, level: level) &+ prefixLength }
@@ -114,13 +118,15 @@ struct BranchPage {
     return compareTails(key + prefixLength + 8, rest, page + slot + 2, separatorRest)
   }
 
-  // MARK: Counts
+  // MARK: Children
 
   /// All that the branch records of child i.
   func reference(_ i: Int) -> BranchChild {
     let summary = level == 1 ? LeafSummary(bits: page.u16(Self.countsOffset(count) &+ i &* 2)) : nil
-    return BranchChild(id: child(i), live: liveCount(i), summary: summary)
+    return BranchChild(id: child(i), live: liveCount(i), checksum: checksum(i), summary: summary)
   }
+
+  @inline(__always) func checksum(_ i: Int) -> UInt32 { page.u32(Self.checksumsOffset(count, level: level) &+ i &* 4) }
 
   /// Live entries under child i.
   @inline(__always) func liveCount(_ i: Int) -> UInt64 {

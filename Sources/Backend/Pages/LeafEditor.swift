@@ -175,9 +175,8 @@ extension LeafPage {
     pageSize &- header.upper &- arrangedBytes > pageSize &>> 5 && !mutant(.leavesNotArranged)
   }
 
-  /// What the parent records of the leaf as it is written.
+  /// What the parent records of a sealed leaf.
   @inline(__always) func summary(pageSize: Int) -> LeafSummary {
-    let bytes = needsArranging(pageSize: pageSize) ? pageSize &- header.upper &- header.garbage : arrangedBytes
-    return LeafSummary(count: count, size: (64 &* bytes &+ pageSize / 2) &>> pageSize.trailingZeroBitCount)
+    LeafSummary(count: count, size: (64 &* arrangedBytes &+ pageSize / 2) &>> pageSize.trailingZeroBitCount)
   }
 }

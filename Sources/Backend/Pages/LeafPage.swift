@@ -8,13 +8,11 @@
 // batch add records at `upper`, and `LeafEditor.arrange` sorts them later.
 //
 // The fence keys imply the prefix, so a descent does not compare it. Cursors need it to return whole keys.
-// A value length with the high bit set means an overflow reference instead of a value:
-//   u32 first page of the run · u32 crc32c of the value · u64 value length
+// A value length with the high bit set means an `OverflowReference` instead of a value.
 
 /// An entry's bytes in the arrays, and those with the record's two lengths.
 let leafArrayBytes = 6
 let leafEntryOverhead = 10
-let overflowReferenceSize = 16
 let overflowFlag = 0x8000
 
 /// Where a key's rest first differs from its predecessor's, and its byte there. The forks of a leaf form a trie.
@@ -112,36 +110,9 @@ struct LeafPage {
   }
 }
 
-/// A value as a leaf stores it: its bytes, or the 16 bytes of an overflow reference.
+/// A value as a leaf stores it: its bytes, or an overflow reference.
 struct StoredValue {
   let bytes: UnsafeRawBufferPointer
   let isOverflow: Bool
   var lengthField: Int { isOverflow ? overflowFlag : bytes.count }
-}
-
-/// A leaf's reference to a value in an overflow run.
-struct OverflowReference {
-  var first: PageID
-  var crc: UInt32
-  var length: UInt64
-
-  init(first: PageID, crc: UInt32, length: UInt64) {
-    self.first = first
-    self.crc = crc
-    self.length = length
-  }
-  @inline(__always) init(_ p: UnsafeRawPointer) {
-    first = p.u32(0)
-    crc = p.u32(4)
-    length = p.u64(8)
-  }
-  func store(_ p: UnsafeMutableRawPointer) {
-    p.setU32(0, first)
-    p.setU32(4, crc)
-    p.setU64(8, length)
-  }
-  /// The number of pages in a run. Only the first has a header, and the value follows it contiguously.
-  static func pages(length: UInt64, pageSize: Int) -> UInt64 {
-    (length &+ UInt64(headerSize) &+ UInt64(pageSize) &- 1) / UInt64(pageSize)
-  }
 }

@@ -21,6 +21,15 @@ extension PageGeometry {
     }
   }
 
+  /// The same for any bytes, which a parent expects to be page `id` with that checksum.
+  func fault(in page: UnsafeRawPointer, id: PageID, level: Int, checksum: UInt32) -> CorruptionReason? {
+    let header = PageHeader(page)
+    guard header.checksum(pageSize: pageSize) == header.crc else { return .checksum }
+    guard header.id == id else { return .identity }
+    guard header.kind == PageHeader.kind(level: level) else { return .kind }
+    return header.crc == checksum ? fault(in: page, level: level) : .stale
+  }
+
   /// The defect of a leaf's header, or of its first or last record. The check against its parent reads nothing else.
   @inline(__always) func fault(inEndsOf leaf: LeafPage) -> CorruptionReason? {
     @inline(__always) func isBounded(_ i: Int) -> Bool {

@@ -1,4 +1,4 @@
-// The 32 bytes that every page begins with, and raw loads and stores on pages.
+// The 32 bytes that every leaf, branch and bitmap page begins with, and raw loads and stores on pages.
 //
 //   0  u32  crc32c of bytes 4..<page size
 //   4  u32  page number (in a batch not yet published: the scratch reference)
@@ -29,7 +29,6 @@ var depthLimit: Int { NT_DEPTH_LIMIT }
 enum PageType: UInt8 {
   case leaf = 1
   case branch = 2
-  case overflow = 3
   case bitmap = 4
 }
 
@@ -81,9 +80,6 @@ struct PageHeader {
   func checksum(pageSize: Int, fetching one: UnsafeRawPointer? = nil, _ other: UnsafeRawPointer? = nil) -> UInt32 {
     nt_crc32c_fetching(0, page + 4, pageSize - 4, one, other)
   }
-  /// An overflow run's checksum covers only its header. The value's checksum is stored in the leaf.
-  var overflowChecksum: UInt32 { nt_crc32c(0, page + 4, headerSize - 4) }
-  var isOverflowIntact: Bool { overflowChecksum == crc }
 }
 
 /// The write side of a header. Only scratch pages are ever written.
@@ -117,9 +113,9 @@ struct MutablePageHeader {
 
 /// Limits that follow from the page size alone.
 ///
-/// `entryMax` guarantees that a split succeeds. Let U be the page size without the header. A full page's entries and
-/// one new entry take at most U + entryMax bytes. Halving them by size leaves at most U/2 + entryMax in one half. That
-/// half must fit together with the longest prefix.
+/// `entryMax` guarantees that an insertion succeeds. It splits the leaf until the entry fits, and each split leaves fewer
+/// entries beside the new one. So two entries must fit in a page. An entry's size includes its whole key. The page's prefix
+/// needs no room of its own, because it saves each entry as much as it takes.
 package struct PageGeometry: Sendable {
   package let pageSize: Int
   package let shift: UInt64
@@ -149,7 +145,7 @@ package struct PageGeometry: Sendable {
     shift = UInt64(pageSize.trailingZeroBitCount)
     keyMax = Self.keyMax(pageSize: pageSize)
     prefixMax = pageSize / 8
-    entryMax = (pageSize - headerSize) / 2 - prefixMax
+    entryMax = (pageSize - headerSize) / 2
   }
 
   @inline(__always) static func keyMax(pageSize: Int) -> Int { pageSize &>> 2 &- 24 }
@@ -160,7 +156,7 @@ package struct PageGeometry: Sendable {
   /// The pages of such an entry's overflow run, or 0 if its leaf holds the value.
   @inline(__always) package func runPages(keyLength: Int, valueLength: Int) -> Int {
     let (key, value) = storedLengths(keyLength, valueLength)
-    return leafEntryOverhead &+ key &+ value <= entryMax ? 0 : (headerSize &+ value &+ pageSize &- 1) &>> Int(shift)
+    return leafEntryOverhead &+ key &+ value <= entryMax ? 0 : (value &+ pageSize &- 1) &>> Int(shift)
   }
 
   /// What such an entry takes in a leaf that has no prefix.

@@ -1,11 +1,13 @@
 // Verifies a page against its ancestors. An intact page may still be the wrong one: an older or newer version, or a
-// page of another file. Its number, type and level do not show that, but its entries do.
+// page of another file. The checksum in its parent shows that. Its entries are verified too, because a checksum can be
+// forged.
 
 import CNeedletail
 import Glibc
 
 /// The constraints that a page's ancestors impose on it.
 struct ParentConstraints {
+  var checksum: UInt32
   var tree: UInt8
   /// The number of entries under the page.
   var live: UInt64
@@ -23,6 +25,7 @@ extension PageGeometry {
   @inline(__always)
   func fault(in page: UnsafeRawPointer, level: Int, under place: ParentConstraints) -> CorruptionReason? {
     let header = PageHeader(page)
+    guard header.crc == place.checksum || mutant(.parentChecksumIgnored) else { return .stale }
     guard header.tree == place.tree else { return .kind }
     guard header.transaction <= place.newest else { return .transaction }
     let live = level == 0 ? UInt64(header.count) : BranchPage(page).totalCount
@@ -89,7 +92,8 @@ extension BranchPage {
         prefix = implied...implied
       }
       let place = ParentConstraints(
-        tree: header.tree, live: liveCount(i), newest: header.transaction, low: low, high: high, prefix: prefix)
+        checksum: checksum(i), tree: header.tree, live: liveCount(i), newest: header.transaction, low: low, high: high,
+        prefix: prefix)
       return geometry.fault(in: page, level: level &- 1, under: place)
     }
   }
@@ -98,6 +102,7 @@ extension BranchPage {
   @inline(__always) func prefetchFences(of i: Int, pageSize: Int) {
     guard isWellFormed(pageSize: pageSize), count > 0 else { return }
     nt_prefetch(prefix)
+    nt_prefetch(page + Self.checksumsOffset(count, level: level) + 4 &* i)
     let slots = page + Self.slotsOffset(count, level: level)
     let (low, high) = (page + slots.u16(2 &* max(0, i &- 1)), page + slots.u16(2 &* min(i, count &- 1)))
     // Few separators are probably long ones.

@@ -75,8 +75,8 @@ extension Database {
     let exported = memory.exported
     let geometry = try PageGeometry(pageSize: Int(truncatingIfNeeded: memory[.pageSize].relaxed))
     var meta = Meta(checkpoint: 0, transaction: exported.transaction, pages: 0, storeID: memory[.storeID].relaxed)
-    meta.words = exported.words
-    return Recovered(meta: meta, slot: 0, geometry: geometry, free: FreeSpace(geometry: geometry, pages: 0))
+    meta.words = UserWords { exported.words[$0] }
+    return Recovered(checkpoint: meta, slot: 0, geometry: geometry, free: FreeSpace(geometry: geometry, pages: 0))
   }
 
   /// For a writer that starts while other participants have the file open.
@@ -96,6 +96,7 @@ extension Database {
   /// Completes the blank shared memory of the first participant.
   func exportCheckpoint(to participant: Participant) {
     participant.memory[.pageSize].relaxed = UInt64(geometry.pageSize)
+    participant.memory[.synced].relaxed = writer.checkpoints.durable
     let exporter = Exporter(participant)
     exporter.export(Export(readers.current, &space))
     exporter.report(livePages: space.livePages, writer.reclaimer, pins: writer.sharedPins)

@@ -147,8 +147,9 @@ extension Database {
     let opened = try Self.recover(store, path: path, beside: memory)
     let exporter = writer.exporter.take() ?? Exporter(participant, follower: readers.follower)
     load(opened)
-    // An invalid meta page may have been newer than the checkpoint of the handover.
-    let kept = opened.isOtherMetaInvalid ? nil : Handover(participant).keptPages(at: opened.meta)
+    // An invalid meta page may have been newer than the checkpoint of the handover, and an unsynced commit is.
+    let isOvertaken = opened.isOtherMetaInvalid || opened.unsynced != nil && !mutant(.handoverOfUnsyncedCommit)
+    let kept = isOvertaken ? nil : Handover(participant).keptPages(at: opened.meta)
     writer.turn.isListed = kept != nil
     guard let kept else { return try restart(from: opened) }
     // Make the size durable if an earlier writer has grown the file since the checkpoint.
@@ -165,20 +166,21 @@ extension Database {
     writer.names.update(meta.trees.map(\.name))
     (space, writer.published) = (opened.free, PublishedPages(opened.free))
     writer.reclaimer = Reclaimer()
-    writer.checkpoints.reload(meta, slot: opened.slot)
+    writer.checkpoints.reload(opened)
+    writer.unsynced = UnsyncedState(opened)
     let snapshot = writer.snapshots.take()
     Snapshot.fill(snapshot, from: meta, limit: PageID(opened.free.pages), names: writer.names)
     show(snapshot, &writer)
     batch.catalog.invalidateHandles()
     if !mutant(.copiesKeptAcrossTurns) { batch.scratch.forgetPublished() }
     verified?.raiseNewest(to: meta.transaction)
-    checkpointer.reload(durable: meta.transaction)
+    checkpointer.reload(durable: opened.checkpoint.transaction)
     growth.reset()
   }
 
   private func restart(from opened: Recovered) throws(DatabaseError) {
     if opened.isOtherMetaInvalid { try verifyFallbackCheckpoint() }
-    writer.unsettled = opened.meta
+    writer.unsettled = opened.checkpoint
     // An invalid meta page may have been newer than the marked one.
     let isNewest = !opened.isOtherMetaInvalid || mutant(.olderMarkTrusted)
     try settleLocked(continuesRange: opened.meta.isClosedCleanly && isNewest)
@@ -233,7 +235,14 @@ extension Database {
   /// Makes the updates of other processes durable, which this process can see as well as its own.
   func syncOtherWriters(upTo newest: UInt64 = .max, until end_ns: UInt64 = .max) throws(DatabaseError) {
     guard let turns, !mutant(.otherWritersNotSynced) else { return }
-    try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, path: path)
+    if try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, path: path) || mutant(.killedWriterNotSynced) { return }
+    // The writer has died. Its commits are complete in the cache, with their meta page, so they need no checkpoint.
+    Forks.delay()
+    defer { Forks.allow() }
+    try checkpointer.lock.holding { () throws(DatabaseError) in
+      try withWriter { (writer) throws(DatabaseError) in try writer.checkWritable() }
+      try store.sync()
+    }
   }
 
   /// As `sync`, but throws `timedOut` after waiting for another process for `patience_ns`.

@@ -33,8 +33,8 @@ struct Descriptor {
     for i in 0..<wordsMax { self[.userWords, i] = snapshot.pointee.words[i] }
     for i in 0..<count {
       let root = snapshot.pointee.roots[i]
-      self[.roots, 2 * i] = UInt64(root.page) | UInt64(root.level) << 32
-      self[.roots, 2 * i + 1] = root.live
+      self[.roots, 2 * i] = UInt64(root.page) | UInt64(root.checksum) << 32
+      self[.roots, 2 * i + 1] = UInt64(root.level) | root.live << 8
     }
     guard self[.naming] != naming else { return }
     for i in 0..<4 * count { self[.labels, i] = snapshot.pointee.labels[i / 4].words[i % 4] }
@@ -50,10 +50,11 @@ struct Descriptor {
     for i in Int(count)..<max(Int(count), snapshot.pointee.treeCount) { snapshot.pointee.roots[i] = .empty }
     snapshot.pointee.treeCount = Int(count)
     for i in 0..<Int(count) {
-      let (place, live) = (self[.roots, 2 * i], self[.roots, 2 * i + 1])
-      guard place >> 32 < depthLimit, live < Meta.countersEnd else { return false }
+      let (place, size) = (self[.roots, 2 * i], self[.roots, 2 * i + 1])
+      guard size & 255 < depthLimit else { return false }
       snapshot.pointee.roots[i] = TreeRoot(
-        page: PageID(truncatingIfNeeded: place), level: Int32(place >> 32), live: live)
+        page: PageID(truncatingIfNeeded: place), checksum: UInt32(place >> 32), level: Int32(size & 255),
+        live: size >> 8)
     }
     let naming = Int(truncatingIfNeeded: self[.naming])
     guard naming != snapshot.pointee.naming || naming == 0 else { return true }

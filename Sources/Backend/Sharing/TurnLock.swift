@@ -96,9 +96,10 @@ struct TurnLock: Sendable {
 
   var exportedTransaction: UInt64 { memory[.current].pointee.load(ordering: .acquiring) >> 1 }
 
-  /// Returns when the updates that another process has exported so far, up to the transaction `newest`, are durable, or
-  /// that process has died. Throws `io` if it has failed to save them, and `timedOut` after the monotonic time `end_ns`.
-  func awaitHoldersSync(upTo newest: UInt64, until end_ns: UInt64, path: String) throws(DatabaseError) {
+  /// Returns true when the updates that another process has exported so far, up to the transaction `newest`, are durable,
+  /// or false if no holder of the turn is going to sync them. Throws `io` if that process has failed to save them, and
+  /// `timedOut` after the monotonic time `end_ns`.
+  func awaitHoldersSync(upTo newest: UInt64, until end_ns: UInt64, path: String) throws(DatabaseError) -> Bool {
     let wanted = min(newest, exportedTransaction)
     let turn = memory[.turnsTaken].relaxed
     while true {
@@ -109,7 +110,7 @@ struct TurnLock: Sendable {
       if reportsSyncs, synced == Self.failed {
         throw .io(operation: "another process's sync of \(path)", errno: EIO, offset: 0)
       }
-      if !isPending || (reportsSyncs && synced >= wanted) { return }
+      if !isPending || (reportsSyncs && synced >= wanted) { return synced >= wanted }
       guard monotonicNanoseconds() < end_ns else { throw .timedOut }
       wakeHolder()
       sleep(on: .synced, while: synced, Self.look_ns)

@@ -1,4 +1,4 @@
-// The positions of a file's bitmap pages.
+// The positions of a file's meta and bitmap pages.
 //
 // The file is divided into groups of as many pages as one bitmap page has bits. Each group begins with two bitmap
 // pages, one for each meta slot; in group 0 they follow the meta pages. The bitmaps therefore grow with the file and
@@ -25,8 +25,17 @@ struct FileLayout: Equatable {
 
   static func metaPages(pageSize: Int) -> Int { 2 * metaStride(pageSize: pageSize) / pageSize }
 
+  /// The two unsynced meta pages follow the bitmap pages of group 0.
+  static func unsyncedMetaOffset(slot: Int, pageSize: Int) -> Int {
+    2 * metaStride(pageSize: pageSize) + 2 * pageSize + slot * metaSize
+  }
+
+  var firstDataPage: Int {
+    (Self.unsyncedMetaOffset(slot: 1, pageSize: pageSize) + metaSize + pageSize - 1) >> pageSize.trailingZeroBitCount
+  }
+
   /// The longest run of pages that fits in every group.
-  var runMax: Int { groupPages - 2 - Self.metaPages(pageSize: pageSize) }
+  var runMax: Int { groupPages - firstDataPage }
 
   /// The number of groups in a wide group: enough for the longest value and their bitmap pages.
   private var span: Int { (valueMax / pageSize + 2) / (groupPages - 2) + 1 }
@@ -56,7 +65,7 @@ struct FileLayout: Equatable {
     }
     // A division of 32 bits is several times faster.
     let place = Int(UInt32(truncatingIfNeeded: page) % UInt32(groupPages))
-    return place < 2 + (page < groupPages ? Self.metaPages(pageSize: pageSize) : 0)
+    return place < (page < groupPages ? firstDataPage : 2)
   }
 
   /// The reserved pages among the 64 of a bitmap word. Groups begin at a word boundary, and so do all reserved runs.

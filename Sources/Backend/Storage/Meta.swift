@@ -1,10 +1,12 @@
-// The two meta pages: each names one complete checkpoint. 4,096 bytes at any page size.
+// The two meta pages: each names one complete checkpoint. 4,096 bytes at any page size. The two unsynced meta pages have
+// the same layout, and name a commit after a checkpoint.
 //
 //      0  u64  magic "NEEDLETL"          8  u32  format version        12  u32  page size
 //     16  u64  checkpoint number        24  u64  transaction           32  u64  pages in the file
 //     40  u64  store id                 48  u32  number of trees       52  u32  checksum of the bitmap
 //     64  8 × u64  user words
-//    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 live entries · 16 reserved }
+//    128  49 × tree { u8 name length · 31 name bytes · u32 root page · u32 root level · u64 live entries
+//                     · u32 root checksum · 12 reserved }
 //   3264  u32  first wide group, 0: none
 //   3268  12 reserved
 //   3280  u32  1: the last writer took turns and has closed the file
@@ -36,12 +38,14 @@ struct Meta: Equatable {
   /// live pages would be overwritten. 0 means none, and is not verified.
   var bitmap: UInt32 = 0
   var firstWide: Int?
-  var words = [UInt64](repeating: 0, count: wordsMax)
+  var words = UserWords(repeating: 0)
   var trees: [(name: String, root: TreeRoot)] = []
+
+  var wordList: [UInt64] { words.indices.map { words[$0] } }
 
   static func == (a: Meta, b: Meta) -> Bool {
     a.checkpoint == b.checkpoint && a.transaction == b.transaction && a.pages == b.pages && a.storeID == b.storeID
-      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.words == b.words
+      && a.bitmap == b.bitmap && a.firstWide == b.firstWide && a.wordList == b.wordList
       && a.isClosedCleanly == b.isClosedCleanly
       && a.trees.elementsEqual(b.trees) { $0.name == $1.name && $0.root == $1.root }
   }
@@ -70,7 +74,7 @@ struct Meta: Equatable {
     page.setU64(40, storeID)
     page.setU32(48, UInt32(trees.count))
     page.setU32(52, bitmap)
-    for (i, word) in words.enumerated() { page.setU64(64 + 8 * i, word) }
+    for i in words.indices { page.setU64(64 + 8 * i, words[i]) }
     for (i, tree) in trees.enumerated() {
       let at = page + treesOffset + treeSize * i
       var name = tree.name
@@ -81,10 +85,20 @@ struct Meta: Equatable {
       at.setU32(32, tree.root.page)
       at.setU32(36, UInt32(tree.root.level))
       at.setU64(40, tree.root.live)
+      at.setU32(48, tree.root.checksum)
     }
     page.setU32(wideOffset, UInt32(firstWide ?? 0))
     page.setU32(closedOffset, isClosedCleanly ? 1 : 0)
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))
+  }
+
+  /// Calls `body` with the encoded page, which belongs at `offset`.
+  func withPage(at offset: Int, pageSize: Int, _ body: (PageRun) throws(DatabaseError) -> Void) throws(DatabaseError) {
+    var page = InlineArray<512, UInt64>(repeating: 0)
+    try withUnsafeMutableBytes(of: &page) { (page) throws(DatabaseError) in
+      page.baseAddress.map { encode(into: $0, pageSize: pageSize) }
+      try body(PageRun(offset: UInt64(offset), bytes: UnsafeRawBufferPointer(page)))
+    }
   }
 
   /// Why a meta page is invalid, for the error when neither is usable.
@@ -109,6 +123,9 @@ struct Meta: Equatable {
     guard page.u32(8) == formatVersion else { throw .version(page.u32(8)) }
     return Int(page.u32(12))
   }
+
+  /// Checks nothing.
+  static func statedTransaction(_ page: UnsafeRawPointer) -> UInt64 { page.u64(24) }
 
   /// The bytes that cover the magic number of the second meta page at any page size.
   static var startBytes: Int { FileLayout.metaOffset(slot: 1, pageSize: PageGeometry.pageSizeMax) + 8 }
@@ -148,7 +165,7 @@ struct Meta: Equatable {
     guard pages <= fileSize / UInt64(pageSize), pages <= UInt64(dirtyBit) else {
       throw .damaged("page count \(pages) exceeds the file size")
     }
-    let firstPage = UInt64(FileLayout.metaPages(pageSize: pageSize) + 2)
+    let firstPage = UInt64(FileLayout(pageSize: pageSize).firstDataPage)
     guard pages >= firstPage else { throw .damaged("page count \(pages) is below the minimum") }
     guard 1..<Self.countersEnd ~= checkpoint, 1..<Self.countersEnd ~= transaction else { throw .damaged("counters") }
     isClosedCleanly = page.u32(closedOffset) == 1
@@ -165,14 +182,14 @@ struct Meta: Equatable {
         let name = String(validating: UnsafeRawBufferPointer(start: at + 1, count: length), as: UTF8.self),
         length == 0 || i == namedTreesMax || !trees.contains(where: { $0.name == name })
       else { throw .damaged("tree name") }
-      let root = TreeRoot(page: at.u32(32), level: Int32(truncatingIfNeeded: at.u32(36)), live: at.u64(40))
+      let (root, level, live) = (at.u32(32), at.u32(36), at.u64(40))
       let isPossible =
-        root.page == 0
-        ? root == .empty
-        : firstPage..<pages ~= UInt64(root.page) && 0..<Int32(depthLimit) ~= root.level
-          && root.live <= pages * UInt64(pageSize / leafEntryOverhead)
+        root == 0
+        ? level == 0 && live == 0
+        : firstPage..<pages ~= UInt64(root) && level < depthLimit
+          && live <= pages * UInt64(pageSize / leafEntryOverhead)
       guard isPossible else { throw .damaged("root of tree \(name)") }
-      trees.append((name, root))
+      trees.append((name, TreeRoot(page: root, checksum: at.u32(48), level: Int32(level), live: live)))
     }
   }
 }

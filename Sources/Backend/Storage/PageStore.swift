@@ -24,6 +24,16 @@ package protocol MappedFile {
   var size: UInt64 { get }
 }
 
+/// Returns bytes of a file, which are valid until the next call. `count` is at most 1 MiB.
+typealias FileReader = (_ offset: UInt64, _ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer
+
+extension MappedFile {
+  /// A `FileReader`. The bytes must be inside the file.
+  func read(offset: UInt64, count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer {
+    UnsafeRawBufferPointer(start: base + Int(offset), count: count)
+  }
+}
+
 /// Storage that is read through a mapping and written by calls.
 ///
 /// The writer and a checkpoint may write concurrently, to different bytes. Only the writer grows the store. Any number
@@ -52,7 +62,7 @@ package protocol PageStore: AnyObject, MappedFile, Sendable {
   var dirtiedBytes: UInt64 { get }
   /// The bytes on disk, for a store that is not a file. As in a direct read, unsynced bytes are written back first.
   func diskBytes(offset: UInt64, count: Int) -> UnsafeRawPointer
-  /// Writes runs in ascending order of offset.
+  /// Writes runs in the given order. Adjacent ones share a system call.
   func write(_ runs: [PageRun]) throws(DatabaseError)
   /// `write` for the writer's batches, by the cheapest available method.
   func publish(_ runs: [PageRun]) throws(DatabaseError)

@@ -99,8 +99,15 @@ struct VerifiedPages: @unchecked Sendable {
     word(of: id).pointee.bitwiseOr(halves << UInt64(id % 32), ordering: .relaxed)
   }
 
-  /// Clears the bits of an overflow run's continuation pages. They hold user bytes, which must never pass as a tree
-  /// page.
+  /// A run is marked by the bit of its first page. That holds the user's bytes, which must never pass as a tree page. So a
+  /// value that begins like one stays unmarked, and is verified at each read. `value` has a page's length.
+  func insert(run first: PageID, value: UnsafeRawPointer) {
+    let header = PageHeader(value)
+    let resemblesPage = header.id == first && header.kind == PageHeader.kind(level: header.level)
+    if !resemblesPage || mutant(.valuePassesAsPage) { insert(first) }
+  }
+
+  /// Clears the bits of pages that are to hold a value.
   func remove(_ first: PageID, count: Int) {
     for id in first..<first + PageID(count) {
       word(of: id).pointee.bitwiseAnd(~(Self.bothHalves << UInt64(id % 32)), ordering: .relaxed)

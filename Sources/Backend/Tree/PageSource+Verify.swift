@@ -5,6 +5,7 @@ import CNeedletail
 extension PageSource {
   @inline(never) func verify(_ root: TreeRoot, _ verified: VerifiedPages) throws(DatabaseError) {
     try verify(root.page, level: Int(root.level), verified) { (page) in
+      guard PageHeader(page).crc == root.checksum || mutant(.rootChecksumIgnored) else { return .stale }
       let live = root.level == 0 ? UInt64(PageHeader(page).count) : BranchPage(page).totalCount
       return live == root.live ? nil : .count
     }
@@ -39,18 +40,16 @@ extension PageSource {
     let own = checks == .page ? geometry.fault(inEndsOf: LeafPage(page)) : geometry.fault(in: page, level: level)
     let reason = own ?? fault(page)
     guard header.checksum(pageSize: pageSize) == header.crc else { throw .corrupt(page: id, reason: .checksum) }
+    if let reason { throw .corrupt(page: id, reason: reason) }
     // The pages that this process has written are already marked.
     guard header.transaction <= verified.newest else { throw .corrupt(page: id, reason: .transaction) }
-    if let reason { throw .corrupt(page: id, reason: reason) }
     verified.insert(id, passed: checks)
   }
 
-  @inline(never) func verify(
-    _ run: OverflowReference, pages: Int, of leaf: UnsafeRawPointer, _ verified: VerifiedPages
-  ) throws(DatabaseError) {
+  @inline(never) func verify(_ run: OverflowReference, pages: Int, _ verified: VerifiedPages) throws(DatabaseError) {
     if let residency {
       return try residency.admit(PageSpan(first: run.first, count: pages), of: self) { (source) throws(DatabaseError) in
-        _ = try source.storedValue(run, of: leaf, isRequested: true)
+        _ = try source.storedValue(run, isRequested: true)
       }
     }
     let page = address(run.first)
@@ -59,11 +58,8 @@ extension PageSource {
       // The last page arrives last, unless the run is too long to have been requested whole.
       waiting { nt_touch(page + (pages <= windowPages ? pages &- 1 : 0) &* pageSize) }
     }
-    try check(PageHeader(page), of: run, in: leaf)
     if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
-    guard PageHeader(page).isOverflowIntact, nt_crc32c(0, page + headerSize, Int(run.length)) == run.crc else {
-      throw .corrupt(page: run.first, reason: .checksum)
-    }
-    verified.insert(run.first)
+    guard nt_crc32c(0, page, run.length) == run.crc else { throw .corrupt(page: run.first, reason: .checksum) }
+    verified.insert(run: run.first, value: page)
   }
 }

@@ -72,7 +72,8 @@ struct PageSource {
     }
     guard id < fileLimit else { throw .corrupt(page: id, reason: .pageOutOfFile) }
     for line in 0..<4 { nt_prefetch(address(id) + line &* 64) }
-    let page = start(ofRun: id)
+    // A spill in flight has its pages in memory.
+    let page = scratch?._withUnsafeGuaranteedRef { $0.spilling(id) } ?? address(id)
     let header = PageHeader(page)
     guard header.id == id, header.kind == PageHeader.kind(level: level) else { throw wrongPage(page, id, level: level) }
     return page
@@ -85,11 +86,6 @@ struct PageSource {
 
   /// The number of pages in the file. It exceeds `limit` in a batch that has spilled.
   var fileLimit: PageID { scratch?._withUnsafeGuaranteedRef { $0.fileLimit } ?? limit }
-
-  /// The address of a page or run: in the memory of a spill in flight, or else in the file.
-  func start(ofRun first: PageID) -> UnsafeRawPointer {
-    scratch?._withUnsafeGuaranteedRef { $0.spilling(first) } ?? address(first)
-  }
 
   @inline(never) func wrongPage(_ page: UnsafeRawPointer, _ id: PageID, level: Int) -> DatabaseError {
     .corrupt(page: id, reason: PageHeader(page).id == id ? .kind : .identity)
@@ -108,7 +104,7 @@ struct PageSource {
       return UnsafeRawBufferPointer(start: leaf.page + start, count: field)
     }
     guard start &+ overflowReferenceSize <= pageSize else { throw boundsError(leaf.page) }
-    return try overflowValue(OverflowReference(leaf.page + start), of: leaf.page)
+    return try overflowValue(OverflowReference(leaf.page + start))
   }
 
   /// `value`, for a cursor that has found a long key, an overflow value or corruption.
@@ -121,51 +117,22 @@ struct PageSource {
     .corrupt(page: PageHeader(page).id, reason: .bounds)
   }
 
-  /// As `OverflowReference.pages`, without its division.
-  @inline(__always) func pages(of run: OverflowReference) -> UInt64 {
-    (run.length &+ UInt64(headerSize &+ pageSize &- 1)) &>> shift
-  }
-
   /// The value that a leaf refers to.
-  @inline(never) func overflowValue(
-    _ run: OverflowReference, of leaf: UnsafeRawPointer
-  ) throws(DatabaseError) -> UnsafeRawBufferPointer {
+  @inline(never) func overflowValue(_ run: OverflowReference) throws(DatabaseError) -> UnsafeRawBufferPointer {
     if let bytes = scratch?._withUnsafeGuaranteedRef({ $0.overflowValue(run.first) }) { return bytes }
-    return try storedValue(run, of: leaf, isRequested: false)
+    return try storedValue(run, isRequested: false)
   }
 
   /// The same for a value in the file. `isRequested`: its disk read has already been started.
   @inline(__always) func storedValue(
-    _ run: OverflowReference, of leaf: UnsafeRawPointer, isRequested: Bool, prefetchesEnd: Bool = true
+    _ run: OverflowReference, isRequested: Bool, prefetchesEnd: Bool = true
   ) throws(DatabaseError) -> UnsafeRawBufferPointer {
-    let pages = try checkedPages(of: run)
-    let page = address(run.first)
-    if prefetchesEnd { nt_prefetch(page + (headerSize &+ Int(run.length) &- 1)) }
+    let pages = try run.checkedPages(shift: shift, limit: fileLimit)
+    let value = address(run.first)
+    nt_prefetch(value)
+    if prefetchesEnd { nt_prefetch(value + (run.length &- 1)) }
     if !isRequested { willRead(run: run.first, pages: pages) }
-    if let verified, _slowPath(!verified.contains(run.first)) { try verify(run, pages: pages, of: leaf, verified) }
-    try check(PageHeader(page), of: run, in: leaf)
-    return UnsafeRawBufferPointer(start: page + headerSize, count: Int(run.length))
-  }
-
-  /// The number of a run's pages. Throws unless they lie in the file.
-  @inline(__always) func checkedPages(of run: OverflowReference) throws(DatabaseError) -> Int {
-    guard run.length <= UInt64(Int32.max) else { throw .corrupt(page: run.first, reason: .bounds) }
-    let pages = pages(of: run)
-    guard run.first < fileLimit, UInt64(run.first) + pages <= UInt64(fileLimit) else {
-      throw .corrupt(page: run.first, reason: .pageOutOfFile)
-    }
-    return Int(truncatingIfNeeded: pages)
-  }
-
-  /// Verifies that this is the header of the run that the leaf refers to.
-  @inline(__always)
-  func check(_ header: PageHeader, of run: OverflowReference, in leaf: UnsafeRawPointer) throws(DatabaseError) {
-    guard header.id == run.first else { throw .corrupt(page: run.first, reason: .identity) }
-    guard header.type == PageType.overflow.rawValue else { throw .corrupt(page: run.first, reason: .kind) }
-    guard header.upper == pages(of: run) else { throw .corrupt(page: run.first, reason: .bounds) }
-    // If the run is newer than its leaf, its pages have been reused for another value.
-    guard header.transaction <= PageHeader(leaf).transaction else {
-      throw .corrupt(page: run.first, reason: .transaction)
-    }
+    if let verified, _slowPath(!verified.contains(run.first)) { try verify(run, pages: pages, verified) }
+    return UnsafeRawBufferPointer(start: value, count: run.length)
   }
 }

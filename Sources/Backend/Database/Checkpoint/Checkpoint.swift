@@ -102,7 +102,7 @@ extension Database {
       checkpoint: writer.checkpoints.number + 1, transaction: transaction, pages: UInt64(writer.published.pages),
       storeID: storeID)
     meta.firstWide = (mutant(.layoutOfOpenBatch) ? space.layout : writer.published.layout).firstWide
-    for i in 0..<wordsMax { meta.words[i] = snapshot.pointee.words[i] }
+    meta.words = snapshot.pointee.words
     meta.trees = (0..<snapshot.pointee.treeCount).map {
       (name: writer.names.list[$0], root: snapshot.pointee.roots[$0])
     }
@@ -151,7 +151,7 @@ extension Database {
       writer.published.noteChanged(work.groups.map(\.group), area: work.slot)
       return writer.checkpoints.abandon(work)
     }
-    if !mutant(.failedCheckpointForgotten) { writer.fail(error) }
+    if !mutant(.failedCheckpointForgotten) { failSync(error, &writer) }
     // Unpin the checkpoint, so that the turn can end. That is safe, because a latched writer reuses no page.
     if mode == .turnWriter { writer.checkpoints.forgetInFlight() }
   }

@@ -23,20 +23,20 @@ struct CheckpointState {
   private(set) var hasMarkedClose = false
   /// The transaction of the checkpoint that is being written.
   private(set) var inFlight: UInt64?
-  /// The transaction of the checkpoint that was loaded from the file.
+  /// The transaction that was loaded from the file.
   private(set) var recovered: UInt64
   /// Bytes published since the last checkpoint began.
   private(set) var unsavedBytes: UInt64 = 0
 
-  init(_ meta: Meta, slot: Int) {
-    (durable, recovered) = (meta.transaction, meta.transaction)
-    (self.slot, number, words) = (slot, meta.checkpoint, meta.words)
+  init(_ opened: Database.Recovered) {
+    (durable, recovered) = (opened.checkpoint.transaction, opened.meta.transaction)
+    (slot, number, words) = (opened.slot, opened.checkpoint.checkpoint, opened.checkpoint.wordList)
   }
 
   /// Adopts the checkpoint of another writer.
-  mutating func reload(_ meta: Meta, slot: Int) {
+  mutating func reload(_ opened: Database.Recovered) {
     let kept = (inFlight, unsavedBytes)
-    self = CheckpointState(meta, slot: slot)
+    self = CheckpointState(opened)
     (inFlight, unsavedBytes) = kept
   }
 
@@ -53,7 +53,7 @@ struct CheckpointState {
   mutating func complete(_ work: PendingCheckpoint) {
     hasMarkedClose = work.meta.isClosedCleanly
     (durable, slot, number) = (work.meta.transaction, work.slot, work.meta.checkpoint)
-    (words, inFlight) = (work.meta.words, nil)
+    (words, inFlight) = (work.meta.wordList, nil)
   }
 
   /// Unpins a failed checkpoint. Its bytes count as unsaved again, because the next checkpoint must save them.

@@ -102,13 +102,11 @@ final class Checkpointer: @unchecked Sendable {
     _ meta: Meta, slot: Int, store: any PageStore, pageSize: Int,
     then: (PageRun) throws(DatabaseError) -> Void = { _ in }
   ) throws(DatabaseError) {
-    let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 16)
-    defer { page.deallocate() }
-    meta.encode(into: page, pageSize: pageSize)
-    let offset = UInt64(FileLayout.metaOffset(slot: slot, pageSize: pageSize))
-    let run = PageRun(offset: offset, bytes: .init(start: page, count: metaSize))
-    try store.write([run])
-    try then(run)
+    try meta.withPage(at: FileLayout.metaOffset(slot: slot, pageSize: pageSize), pageSize: pageSize) {
+      (page) throws(DatabaseError) in
+      try store.write([page])
+      try then(page)
+    }
   }
 
   // MARK: Pacing

@@ -4,8 +4,8 @@ extension Database {
   /// Opens the database file at `path`. By default, a missing file is created.
   ///
   /// The file is locked: a conflicting open, from this process or another, throws `inUse`. `DatabaseOptions.shared`
-  /// admits readers beside a writer. After a crash, the database opens at its last checkpoint, which is the state saved
-  /// by the last `sync`, durable update or `close`.
+  /// admits readers beside a writer. After its process has died, the database has every update that returned. After
+  /// a power failure, it has at least the state saved by the last `sync`, durable update or `close`.
   ///
   /// A file in the format of an earlier release is converted, which takes time and space for a copy. A writer replaces the
   /// file, and other opens wait for that. A read-only open leaves it unchanged, and reads a temporary copy.
@@ -74,7 +74,7 @@ extension Database {
     // Claims a block of slots, which makes this process visible to `SharingReport`.
     if mode.follows { try makeReader().free() }
     if mode.isSoleWriter, !options.isCopy {
-      writer.unsettled = opened.meta
+      writer.unsettled = opened.checkpoint
       // On a full disk reads still work, and the first write tries again.
       do throws(DatabaseError) { try settle() } catch {
         guard case .noSpace = error else { throw error }

@@ -1,4 +1,4 @@
-// Recovery: finds the file's last checkpoint, and makes it safe to write after it.
+// Recovery: finds the file's last complete commit, and makes it safe to write after it.
 
 import CNeedletail
 import Glibc
@@ -7,13 +7,18 @@ import Synchronization
 
 extension Database {
   struct Recovered {
-    var meta: Meta
+    /// The last checkpoint, and its meta slot.
+    var checkpoint: Meta
     var slot: Int
     var geometry: PageGeometry
     var free: FreeSpace
     /// Whether the other meta page is invalid. That page may have described a newer checkpoint, in which case the pages
-    /// of `meta` may have been reused.
+    /// of `checkpoint` may have been reused.
     var isOtherMetaInvalid = false
+    var unsynced: UnsyncedCommit?
+
+    /// The state that the database opens at. `free` belongs to it.
+    var meta: Meta { unsynced?.meta ?? checkpoint }
   }
 
   static func createOrRecover(
@@ -54,16 +59,16 @@ extension Database {
     readers.participant?.admitOthers()
     do throws(DatabaseError) { try confirm(found.meta, slot: found.slot) } catch {
       if case .noSpace = error { throw error }
-      withWriter { $0.fail(error) }
+      withWriter { failSync(error, &$0) }
       throw error
     }
     let exported = readers.participant?.memory.exported.transaction ?? 0
-    let last = max(found.meta.transaction, exported)
+    let last = max(found.meta.transaction, withWriter { $0.checkpoints.recovered }, exported)
     let nextRange = (last / Self.transactionsPerOpen + 1) * Self.transactionsPerOpen
     if !mutant(.transactionsUsedAgain) { try beginTransactions(at: continuesRange ? last + 1 : nextRange) }
     withWriter { writer in
       if let participant = readers.participant { beginExporting(participant, &writer) }
-      writer.unsettled = nil
+      (writer.unsettled, writer.unsynced.recovered) = (nil, Bitmap())
     }
   }
 
@@ -71,6 +76,7 @@ extension Database {
   /// the file is longer than `meta` states, this also makes its size durable, because the next checkpoint relies on it.
   private func confirm(_ meta: Meta, slot: Int) throws(DatabaseError) {
     if store.size > meta.pages << geometry.shift, !mutant(.sizeNotRestated) { try store.restateSize() }
+    try rewriteRecoveredPages()
     if !mutant(.metaNotRewritten) {
       try Checkpointer.writeMeta(meta, slot: slot, store: store, pageSize: geometry.pageSize)
     }
@@ -121,19 +127,31 @@ extension Database {
     let size: UInt64
   }
 
-  /// Loads the last checkpoint. `exported`: the snapshot that readers in other processes may still be using.
+  /// Loads the last checkpoint, and a complete commit after it. `exported`: the snapshot that readers in other processes may still be using.
   static func recover(
     _ store: any MappedFile, path: String, exported: Descriptor.Summary? = nil
   ) throws(DatabaseError) -> Recovered {
     let (meta, slot, pageSize) = try chooseMeta(store, path: path)
     let geometry = try PageGeometry(pageSize: pageSize)
-    let firstWide =
-      exported.map { $0.firstWide(after: meta, pageSize: pageSize, fileSize: store.size) } ?? meta.firstWide
-    var free = FreeSpace(geometry: geometry, pages: 0, firstWide: firstWide)
-    try loadBitmap(&free, meta, area: slot, store: store)
+    func emptySpace(after meta: Meta) -> FreeSpace {
+      let firstWide =
+        exported.map { $0.firstWide(after: meta, pageSize: pageSize, fileSize: store.size) } ?? meta.firstWide
+      return FreeSpace(geometry: geometry, pages: 0, firstWide: firstWide)
+    }
+    var free = emptySpace(after: meta)
+    try loadBitmap(&free, meta, area: slot, store.read)
     let isOtherMetaInvalid = try isOtherMetaInvalid(meta, slot: slot, store: store, free: free, path: path)
+    let unsynced = UnsyncedCommit.newest(after: meta, reaching: free.live, geometry, fileSize: store.size, store.read)
+    if let unsynced {
+      free = emptySpace(after: unsynced.meta)
+      guard free.extend(to: Int(unsynced.meta.pages), liveWord: unsynced.live.word) else {
+        throw .noValidMeta(path: path, detail: "the last commit's layout does not match the pages of its checkpoint")
+      }
+    }
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
-    return Recovered(meta: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid)
+    return Recovered(
+      checkpoint: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid,
+      unsynced: unsynced)
   }
 
   /// Whether the other meta page is invalid, as a torn write could leave it. Throws if it has a correct checksum and
@@ -218,16 +236,13 @@ extension Database {
   }
 
   /// Loads the bitmap of the chosen meta page. Marked pages are live, and all others are free.
-  private static func loadBitmap(
-    _ free: inout FreeSpace, _ meta: Meta, area: Int, store: any MappedFile
-  ) throws(DatabaseError) {
+  static func loadBitmap(_ free: inout FreeSpace, _ meta: Meta, area: Int, _ read: FileReader) throws(DatabaseError) {
     let pageSize = free.geometry.pageSize
     let (pages, groupPages) = (Int(meta.pages), free.groupPages)
     var checksums: [UInt32] = []
     for group in 0..<free.layout.groups(pages: pages) {
       let id = free.layout.bitmapPage(group: group, area: area)
-      guard id < pages else { break }
-      let page = store.base + id * pageSize
+      guard id < pages, let page = try read(UInt64(id * pageSize), pageSize).baseAddress else { break }
       let header = PageHeader(page)
       guard header.id == PageID(id) else { throw .corrupt(page: PageID(id), reason: .identity) }
       guard header.type == PageType.bitmap.rawValue else { throw .corrupt(page: PageID(id), reason: .kind) }

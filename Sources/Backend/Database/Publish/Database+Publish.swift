@@ -4,14 +4,14 @@ import NeedletailThreads
 import Synchronization
 
 extension Database {
-  func publish(afterSync: Bool) throws(DatabaseError) {
+  func publish(_ durability: Durability?) throws(DatabaseError) {
     // A checkpoint may have failed since the batch began.
     if !mutant(.commitsAfterFailedCheckpoint) { try writer.checkWritable() }
     try awaitWrite()
     if batch.spillBudget.hasSpilled { release(batch.takeFreedSpills()) }
     try sealPages()
     if writer.appendOnlyTree != nil { announceFilling() }
-    do throws(DatabaseError) { try store.publish(sealed.runs) } catch {
+    do throws(DatabaseError) { try writeSealed(durability) } catch {
       // No snapshot refers to these pages, so a full disk leaves the database unchanged.
       if case .noSpace = error {
         for id in sealed.numbers { release(id, count: 1) }
@@ -20,7 +20,7 @@ extension Database {
       }
       throw error
     }
-    publishSnapshot(afterSync: afterSync)
+    publishSnapshot(afterSync: durability == .durable)
     writer.published.set(batch.replaced.runs, isLive: false) { ($0.first, $0.count) }
     becameLive(sealed.numbers)
     for (first, run) in batch.scratch.overflows {
@@ -71,7 +71,8 @@ extension Database {
       sealed.runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))
     }
     if part == nil {
-      scratch.seal(numbers: sealed.numbers, lasting: lasting, body: add)
+      scratch.assign(numbers: sealed.numbers, lasting: lasting, body: add)
+      batch.catalog.seal(scratch)
     } else {
       batch.sealPart(numbers: sealed.numbers, lasting: writer.appendOnlyTree.map { ($0, lasting) }, body: add)
     }
@@ -85,8 +86,8 @@ extension Database {
     if let verified {
       for id in sealed.numbers { verified.insert(id) }
       for (first, run) in scratch.overflows {
-        verified.insert(first)
-        if run.pages > 1 { verified.remove(first + 1, count: run.pages - 1) }
+        verified.remove(first, count: run.pages)
+        verified.insert(run: first, value: run.memory)
       }
     }
     let bytes = UInt64(sealed.numbers.count + scratch.overflowPages) << geometry.shift
@@ -96,7 +97,6 @@ extension Database {
 
   private func publishSnapshot(afterSync: Bool) {
     let new = writer.snapshots.take()
-    batch.catalog.numberRoots(batch.scratch)
     if batch.catalog.hasNewNames { writer.names.update(batch.catalog.names) }
     Snapshot.fill(
       new, transaction: batch.transaction, limit: PageID(space.pages), roots: batch.catalog.roots,

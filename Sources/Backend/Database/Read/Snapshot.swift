@@ -186,7 +186,7 @@ extension Snapshot {
   static func fill(_ snapshot: SnapshotPointer, from meta: Meta, limit: PageID, names: TreeNames) {
     fill(
       snapshot, transaction: meta.transaction, limit: limit, roots: meta.trees.map { $0.root },
-      words: UserWords { $0 < meta.words.count ? meta.words[$0] : 0 }, names: names)
+      words: meta.words, names: names)
   }
 
   /// Makes a snapshot without trees that carries an error.

@@ -63,7 +63,7 @@ extension Database {
       // The process may have forked since `beginBatch`.
       try checkHome()
       lockWriter()
-      if batch.isChanged { try publish(afterSync: durability == .durable) }
+      if batch.isChanged { try publish(durability) }
     } catch {
       abortBatch()
       throw error

@@ -124,7 +124,7 @@ final class ScratchPages {
 
   func overflowValue(_ first: PageID) -> UnsafeRawBufferPointer? {
     (overflows[first] ?? spilledOverflows[first]).map {
-      UnsafeRawBufferPointer(start: $0.memory + headerSize, count: $0.valueLength)
+      UnsafeRawBufferPointer(start: $0.memory, count: $0.valueLength)
     }
   }
 
@@ -162,13 +162,13 @@ final class ScratchPages {
     return lastingIndexes.count
   }
 
-  /// Numbers the pages in order of first use, updates the references between them and sets their checksums. Calls
-  /// `body` with each page in that order. The first numbers go to the `lasting` pages that `findLasting` has counted.
-  func seal(numbers: [PageID], lasting: Int, body: (PageID, UnsafeMutableRawPointer) -> Void) {
+  /// Numbers the pages in order of first use, and calls `body` with each in that order. The first numbers go to the
+  /// `lasting` pages that `findLasting` has counted. `sealSubtree` must follow for each dirty root.
+  func assign(numbers: [PageID], lasting: Int, body: (PageID, UnsafeMutableRawPointer) -> Void) {
     assert(numbers.count == liveCount && (lasting == 0 || lasting == lastingIndexes.count))
     publishedCount = 0
     if number.count < used { number += repeatElement(0, count: used - number.count) }
-    number.withUnsafeMutableBufferPointer { [used, table, pageSize] number in
+    number.withUnsafeMutableBufferPointer { [used, table] number in
       var (nextLasting, next) = (0, lasting)
       for index in 0..<used {
         if nextLasting < lasting, lastingIndexes[nextLasting] == index {
@@ -179,33 +179,38 @@ final class ScratchPages {
         number[index] = inUse[index] ? numbers[next] : 0
         if number[index] != 0 { next += 1 }
       }
-      for index in 0..<used where number[index] != 0 {
-        let page = table[index]
-        MutablePageHeader(page).setID(number[index])
-        if PageHeader(page).level > 0 {
-          let branch = BranchEditor(page, pageSize: pageSize)
-          branch.forEachScratchChild { i in
-            let child = Int(branch.view.child(i) & ~dirtyBit)
-            branch.adopt(i, as: number[child], table[child])
-          }
-        }
-        let next = used > Self.cachedPages && index + 1 < used ? table[index + 1] : nil
-        seal(page, fetching: next)
-        body(number[index], page)
-      }
+      for index in 0..<used where number[index] != 0 { body(number[index], table[index]) }
     }
   }
 
-  /// The last change of a page before it is written.
-  @inline(__always) private func seal(_ page: UnsafeMutableRawPointer, fetching next: UnsafeRawPointer?) {
-    let leaf = LeafEditor(page, pageSize: pageSize)
-    if leaf.view.header.level == 0, leaf.view.needsArranging(pageSize: pageSize) { leaf.arrange(buffer: buffer) }
-    MutablePageHeader(page).seal(pageSize: pageSize, fetching: next)
+  /// Seals the dirty pages of a subtree. Children come first, because their parent holds their checksums. `next` is
+  /// prefetched meanwhile.
+  func sealSubtree(_ id: PageID, fetching next: UnsafeRawPointer? = nil) -> PageHeader {
+    let branch = BranchEditor(self[id], pageSize: pageSize)
+    if branch.view.level > 0 {
+      var previous: Int?
+      func adopt(_ i: Int?, fetching next: UnsafeRawPointer?) {
+        if let i { branch.adopt(i, sealSubtree(branch.view.child(i), fetching: next)) }
+      }
+      branch.forEachScratchChild { i in
+        adopt(exchange(&previous, with: i), fetching: used > Self.cachedPages ? self[branch.view.child(i)] : nil)
+      }
+      adopt(previous, fetching: nil)
+    }
+    return seal(id, as: number[Int(id & ~dirtyBit)], fetching: next)
   }
 
-  /// Numbers given by the last `seal`, by index.
+  /// The last change of a page before it is written.
+  @inline(__always) private func seal(_ id: PageID, as number: PageID, fetching next: UnsafeRawPointer?) -> PageHeader {
+    let leaf = LeafEditor(self[id], pageSize: pageSize)
+    if leaf.view.header.level == 0, leaf.view.needsArranging(pageSize: pageSize) { leaf.arrange(buffer: buffer) }
+    MutablePageHeader(leaf.page).setID(number)
+    MutablePageHeader(leaf.page).seal(pageSize: pageSize, fetching: next)
+    return leaf.view.header
+  }
+
+  /// Numbers given by the last `assign`, by index.
   @exclusivity(unchecked) private var number: [PageID] = []
-  func numberAfterSeal(_ id: PageID) -> PageID { id & dirtyBit != 0 ? number[Int(id & ~dirtyBit)] : id }
 
   /// Discards all pages. `isPublished`: they are in the published snapshot.
   func reset(isPublished: Bool) {
@@ -234,17 +239,20 @@ final class ScratchPages {
 
   // MARK: Spills
 
-  /// Seals the pages that a `SpillSweep` has chosen and numbered, and calls `body` with each. They are no longer dirty.
-  func seal(spilling ids: [PageID], numbers: [PageID], body: (PageID, UnsafeMutableRawPointer) -> Void) {
-    assert(spilled.isEmpty)
-    (spilled, publishedCount) = (ids, 0)
-    liveCount -= ids.count
-    for (i, id) in ids.enumerated() {
-      inUse[Int(id & ~dirtyBit)] = false
-      MutablePageHeader(self[id]).setID(numbers[i])
-      seal(self[id], fetching: i + 1 < ids.count ? self[ids[i + 1]] : nil)
-      body(numbers[i], self[id])
-    }
+  /// The number of pages that have been sealed for the next spill.
+  var spilledCount: Int { spilled.count }
+
+  /// Seals a page that a `SpillSweep` has chosen. It is no longer dirty.
+  func seal(spilling id: PageID, as number: PageID, fetching next: UnsafeRawPointer?) -> PageHeader {
+    assert(spillWrite == nil)
+    spilled.append(id)
+    (inUse[Int(id & ~dirtyBit)], liveCount, publishedCount) = (false, liveCount - 1, 0)
+    return seal(id, as: number, fetching: next)
+  }
+
+  /// Calls `body` with each of those pages and its number.
+  func forEachSpilled(_ body: (PageID, UnsafeMutableRawPointer) -> Void) {
+    for id in spilled { body(PageHeader(self[id]).id, self[id]) }
   }
 
   /// Hands the sealed pages and all overflow runs over to a spill.

@@ -11,26 +11,24 @@ struct SpillSweep {
 
   init(tree: Int = 0) { self.tree = tree }
 
-  /// Adds dirty pages to `chosen` until there is one for each of `numbers`, and updates the references to them.
-  mutating func assign(
-    _ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, _ catalog: inout TreeCatalog, _ chosen: inout [PageID]
-  ) {
+  /// Seals dirty pages until the next spill has one for each of `numbers`, and updates the references to them.
+  mutating func seal(_ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, _ catalog: inout TreeCatalog) {
     // The first pass may begin in the middle. The second one reaches every dirty page.
-    for _ in 0..<2 * catalog.roots.count where chosen.count < numbers.count {
+    for _ in 0..<2 * catalog.roots.count where scratch.spilledCount < numbers.count {
       tree %= catalog.roots.count
       let root = catalog.roots[tree]
-      if root.page & dirtyBit != 0, let number = visit(root.page, numbers, scratch, &chosen) {
-        catalog.moveRoot(of: TreeID(UInt8(tree)), to: number, level: root.level)
+      if root.page & dirtyBit != 0, let sealed = visit(root.page, numbers, scratch, fetching: nil) {
+        catalog.moveRoot(of: TreeID(UInt8(tree)), to: sealed.id, checksum: sealed.crc, level: root.level)
       }
-      if chosen.count < numbers.count { (tree, hand) = (tree + 1, InlineArray(repeating: 0)) }
+      if scratch.spilledCount < numbers.count { (tree, hand) = (tree + 1, InlineArray(repeating: 0)) }
     }
-    precondition(chosen.count == numbers.count)
+    precondition(scratch.spilledCount == numbers.count)
   }
 
-  /// Returns the page's number if it is chosen.
+  /// Returns the page if it has been chosen and sealed.
   private mutating func visit(
-    _ id: PageID, _ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, _ chosen: inout [PageID]
-  ) -> PageID? {
+    _ id: PageID, _ numbers: ArraySlice<PageID>, _ scratch: ScratchPages, fetching next: UnsafeRawPointer?
+  ) -> PageHeader? {
     let branch = BranchEditor(scratch[id], pageSize: scratch.pageSize)
     let level = branch.view.level
     if level > 0 {
@@ -38,19 +36,19 @@ struct SpillSweep {
       while hand[level] <= branch.view.count {
         let child = branch.view.child(hand[level])
         if child & dirtyBit != 0 {
-          if let number = visit(child, numbers, scratch, &chosen) {
-            branch.adopt(hand[level], as: number, scratch[child])
+          let next = (hand[level]..<branch.view.count).lazy.map { branch.view.child($0 + 1) }.first { $0 >= dirtyBit }
+          if let sealed = visit(child, numbers, scratch, fetching: next.map { UnsafeRawPointer(scratch[$0]) }) {
+            branch.adopt(hand[level], sealed)
           } else {
             isClean = false
           }
-          if chosen.count == numbers.count { return nil }
+          if scratch.spilledCount == numbers.count { return nil }
         }
         hand[level] += 1
       }
       hand[level] = 0
       guard isClean else { return nil }
     }
-    chosen.append(id)
-    return numbers[chosen.count - 1]
+    return scratch.seal(spilling: id, as: numbers[scratch.spilledCount], fetching: next)
   }
 }

@@ -75,19 +75,18 @@ struct TreeCatalog {
 
   @inline(__always) mutating func setRoot(of tree: TreeID, _ root: TreeRoot) { roots[Int(tree.raw)] = root }
 
-  /// Keeps the entry count.
-  @inline(__always) mutating func moveRoot(of tree: TreeID, to page: PageID, level: Int32) {
-    roots[Int(tree.raw)] = TreeRoot(page: page, level: level, live: roots[Int(tree.raw)].live)
+  /// Keeps the entry count. A scratch page has no checksum yet.
+  @inline(__always) mutating func moveRoot(of tree: TreeID, to page: PageID, checksum: UInt32 = 0, level: Int32) {
+    roots[Int(tree.raw)] = TreeRoot(page: page, checksum: checksum, level: level, live: roots[Int(tree.raw)].live)
   }
 
-  @inline(__always) mutating func addLive(_ tree: TreeID, _ delta: Int64) {
-    roots[Int(tree.raw)].live &+= UInt64(bitPattern: delta)
-  }
+  @inline(__always) mutating func addLive(_ tree: TreeID, _ delta: Int64) { roots[Int(tree.raw)].addLive(delta) }
 
-  /// Replaces references to scratch pages with their page numbers, after the pages were sealed.
-  @inline(__always) mutating func numberRoots(_ scratch: ScratchPages) {
+  /// Seals the dirty pages of all trees, which `ScratchPages.assign` has numbered.
+  @inline(__always) mutating func seal(_ scratch: ScratchPages) {
     for i in roots.indices where roots[i].page & dirtyBit != 0 {
-      roots[i].page = scratch.numberAfterSeal(roots[i].page)
+      let root = scratch.sealSubtree(roots[i].page)
+      (roots[i].page, roots[i].checksum) = (root.id, root.crc)
     }
   }
 

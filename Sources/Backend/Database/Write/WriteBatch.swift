@@ -161,7 +161,7 @@ package final class WriteBatch {
 
   func takeFreedSpills() -> [FreedPage] { replaced.takeSpilled() }
 
-  /// Counts the dirty lasting pages of an append-only tree, and notes them for `ScratchPages.seal`.
+  /// Counts the dirty lasting pages of an append-only tree, and notes them for `ScratchPages.assign`.
   func findLastingPages(of tree: TreeID) -> Int {
     Int(tree.raw) < catalog.roots.count ? scratch.findLasting(under: catalog.roots[Int(tree.raw)].page) : 0
   }
@@ -171,14 +171,13 @@ package final class WriteBatch {
   func sealPart(
     numbers: [PageID], lasting: (tree: TreeID, count: Int)?, body: (PageID, UnsafeMutableRawPointer) -> Void
   ) {
-    var chosen: [PageID] = []
     if let lasting {
       // A sweep from the start of the tree reaches the path to the last entry last.
       var own = SpillSweep(tree: Int(lasting.tree.raw))
-      own.assign(numbers[..<lasting.count], scratch, &catalog, &chosen)
+      own.seal(numbers[..<lasting.count], scratch, &catalog)
     }
-    sweep.assign(numbers[...], scratch, &catalog, &chosen)
-    scratch.seal(spilling: chosen, numbers: numbers, body: body)
+    sweep.seal(numbers[...], scratch, &catalog)
+    scratch.forEachSpilled(body)
   }
 
   /// Hands the sealed pages over to `spillWrite`. The file has `limit` pages.
@@ -258,7 +257,7 @@ package final class WriteBatch {
   }
 
   /// Marks pages of the file as replaced. Returns false, and changes nothing, if one of them is not in use. `born`: the
-  /// transaction in the first page's header, if the caller knows it.
+  /// transaction that wrote them. Without it, the first page must have a header.
   func retire(_ first: PageID, count: Int, born: UInt64? = nil) -> Bool {
     let isOwn = spillBudget.hasSpilled && allocator.isHeld(first)
     guard allocator.retire(first, count: count) else { return false }

@@ -71,7 +71,7 @@ extension WriteBatch {
   /// Collects a subtree whose root has been verified.
   private func drop(_ id: PageID, _ page: UnsafeRawPointer, _ dropped: inout DroppedPages) throws(DatabaseError) {
     if !mutant(.rangeDeletionKeepsPages) {
-      if id & dirtyBit != 0 { dropped.pages.append(id) } else { try free(id, count: 1) }
+      if id & dirtyBit != 0 { dropped.pages.append(id) } else { try free(id, count: 1, born: PageHeader(page).transaction) }
     }
     if PageHeader(page).level == 0 {
       let leaf = LeafPage(page)
@@ -105,15 +105,9 @@ extension WriteBatch {
     _ leaf: LeafPage, from: Int, to: Int, _ dropped: inout DroppedPages
   ) throws(DatabaseError) {
     let n = leaf.count
-    // The disk reads overlap.
-    for i in from..<to { leaf.overflow(at: leaf.recordOffset(i, count: n)).map(requestHeader) }
     for i in from..<to where !mutant(.rangeDeletionKeepsValues) {
       guard let run = leaf.overflow(at: leaf.recordOffset(i, count: n)) else { continue }
-      if scratch.overflows[run.first] != nil {
-        dropped.runs.append(run)
-      } else {
-        try freeOverflow(run, of: leaf.page, isRequested: true)
-      }
+      if scratch.overflows[run.first] != nil { dropped.runs.append(run) } else { try free(run) }
     }
   }
 

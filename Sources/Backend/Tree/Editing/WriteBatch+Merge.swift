@@ -137,7 +137,7 @@ extension WriteBatch {
       guard id & dirtyBit != 0 else { return }
       let root = BranchPage(UnsafeRawPointer(scratch[id]))
       guard root.count == 0 else { return }
-      catalog.moveRoot(of: tree, to: root.child(0), level: catalog.roots[slot].level - 1)
+      catalog.moveRoot(of: tree, to: root.child(0), checksum: root.checksum(0), level: catalog.roots[slot].level - 1)
       scratch.release(id)
       descent.forgetLeaf()
     }

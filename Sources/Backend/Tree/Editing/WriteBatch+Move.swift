@@ -98,10 +98,10 @@ extension WriteBatch {
         return try [UInt8](cursor.key)
       }
       if let run = try cursor.overflow, run.first & dirtyBit == 0,
-        UInt64(run.first) + OverflowReference.pages(length: run.length, pageSize: geometry.pageSize) > UInt64(end)
+        Int(run.first) + run.pages(shift: geometry.shift) > Int(end)
       {
         keys.append(try [UInt8](cursor.key))
-        bytes += Int(truncatingIfNeeded: run.length)
+        bytes += run.length
       }
       seen += 1
       more = try cursor.next()

@@ -1,7 +1,7 @@
 // Gives an entry's overflow run to a new entry of another tree, without copying the value.
 //
-// The run's header must not change. Its transaction tells the `Reclaimer` which snapshots and checkpoints reach the run,
-// and the older ones reach it through its first entry.
+// The reference keeps its transaction. That tells the `Reclaimer` which snapshots and checkpoints reach the run, and the
+// older ones reach it through its first entry.
 
 extension PageGeometry {
   /// Whether such an entry has an overflow run that holds exactly its value. A long key's run also holds part of the key.
@@ -14,7 +14,7 @@ extension WriteBatch {
   /// Moves the value of `key` to `newKey` in `target`, as cheaply as `putLast` adds a small one. The entry must satisfy
   /// `hasMovableRun`, and `newKey` must fit in a page.
   ///
-  /// `key` is left with 16 zero bytes, so replacing or deleting it frees nothing. `edit` can do that while `place` is still
+  /// `key` is left with zeros in place of the reference, so replacing or deleting it frees nothing. `edit` can do that while `place` is still
   /// valid. The run has no owner meanwhile, so any error from then on fails the batch.
   package func moveRun(
     of key: UnsafeRawBufferPointer, in tree: TreeID, at place: EntryPosition? = nil, to newKey: UnsafeRawBufferPointer,
@@ -23,27 +23,20 @@ extension WriteBatch {
     try checkOpen(tree)
     try checkOpen(target)
     precondition(1...geometry.keyMax ~= key.count && 1...geometry.keyMax ~= newKey.count)
-    var reference: (UInt64, UInt64) = (0, 0)
-    try withUnsafeMutableBytes(of: &reference) { (bytes) throws(DatabaseError) in
-      let stored = UnsafeRawBufferPointer(bytes)
-      let run = try takeRun(tree, key, at: place, leaving: stored)
-      // A tuple of two words has an address.
-      run.store(bytes.baseAddress.unsafelyUnwrapped)
-      do throws(DatabaseError) {
-        try edit()
-        guard !mutant(.movedRunLeaked) else {
-          return try put(target, newKey, source.overflowValue(run, of: writableRoot(target).page))
-        }
-        try putLast(target, newKey, StoredValue(bytes: stored, isOverflow: true))
-      } catch {
-        if !mutant(.failedMoveIgnored) { fail(error) }
-        throw error
-      }
+    var run = try takeRun(tree, key, at: place)
+    if mutant(.movedRunReborn) { run.born = transaction }
+    do throws(DatabaseError) {
+      try edit()
+      guard !mutant(.movedRunLeaked) else { return try put(target, newKey, source.overflowValue(run)) }
+      try run.withStored { (stored) throws(DatabaseError) in try putLast(target, newKey, stored) }
+    } catch {
+      if !mutant(.failedMoveIgnored) { fail(error) }
+      throw error
     }
   }
 
   private func takeRun(
-    _ tree: TreeID, _ key: UnsafeRawBufferPointer, at known: EntryPosition?, leaving filler: UnsafeRawBufferPointer
+    _ tree: TreeID, _ key: UnsafeRawBufferPointer, at known: EntryPosition?
   ) throws(DatabaseError) -> OverflowReference {
     guard let place = known?.generation == descent.generation ? known : try findEntry(tree, key), place.isFound else {
       throw .corrupt(page: catalog.roots[Int(tree.raw)].page, reason: .order)
@@ -53,10 +46,9 @@ extension WriteBatch {
     guard let run = leaf.view.overflow(at: leaf.view.recordOffset(place.index, count: leaf.view.count)) else {
       throw source.boundsError(place.page)
     }
-    if scratch.overflows[run.first] == nil { try checkHeader(of: run, in: place.page) }
-    let isReplaced =
-      mutant(.movedRunFreed)
-      || leaf.replaceInPlace(at: place.index, value: StoredValue(bytes: filler, isOverflow: false))
+    let isReplaced = withUnsafeBytes(of: InlineArray<5, UInt32>(repeating: 0)) { zeros in
+      mutant(.movedRunFreed) || leaf.replaceInPlace(at: place.index, value: StoredValue(bytes: zeros, isOverflow: false))
+    }
     precondition(isReplaced)
     return run
   }

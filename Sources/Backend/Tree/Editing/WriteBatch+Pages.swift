@@ -122,6 +122,8 @@ extension WriteBatch {
       // Every run must be live. A page from the file must not refer to a run that this batch has only in memory.
       guard let run = leaf.overflow(at: leaf.recordOffset(i, count: n)) else { continue }
       guard isLive(run.first) else { throw .corrupt(page: run.first, reason: .freePage) }
+      // A later birth would free the run under the readers of earlier snapshots.
+      guard run.born <= header.transaction else { throw .corrupt(page: header.id, reason: .transaction) }
     }
   }
 
@@ -131,7 +133,8 @@ extension WriteBatch {
     try check(
       page, level: Int(root.level),
       ParentConstraints(
-        tree: tree.raw, live: root.live, newest: transaction, low: nil, high: nil, prefix: 0...geometry.prefixMax))
+        checksum: root.checksum, tree: tree.raw, live: root.live, newest: transaction, low: nil, high: nil,
+        prefix: 0...geometry.prefixMax))
   }
 
   /// Verifies the child at `path[step]` against its ancestors in `path`.
@@ -153,8 +156,8 @@ extension WriteBatch {
     try check(
       page, level: parent.level - 1,
       ParentConstraints(
-        tree: parent.header.tree, live: parent.liveCount(path[step].index), newest: transaction, low: low ?? start,
-        high: high, prefix: prefix...prefix))
+        checksum: parent.checksum(path[step].index), tree: parent.header.tree, live: parent.liveCount(path[step].index),
+        newest: transaction, low: low ?? start, high: high, prefix: prefix...prefix))
   }
 
   private func check(_ page: UnsafeRawPointer, level: Int, _ place: ParentConstraints) throws(DatabaseError) {
@@ -181,9 +184,9 @@ extension WriteBatch {
 
   /// Marks pages of the file as replaced. Throws if they are not in use, which means that they are referenced twice or
   /// that the bitmap belongs to another checkpoint.
-  func free(_ first: PageID, count: Int) throws(DatabaseError) {
+  func free(_ first: PageID, count: Int, born: UInt64) throws(DatabaseError) {
     try checkRoomToFree()
-    guard retire(first, count: count) else { throw .corrupt(page: first, reason: .freePage) }
+    guard retire(first, count: count, born: born) else { throw .corrupt(page: first, reason: .freePage) }
   }
 
   /// Frees a page that has left the tree. It is a scratch page, or has just been verified.

@@ -51,18 +51,12 @@ extension WriteBatch {
     _ tree: TreeID, _ key: UnsafeRawBufferPointer, length: Int, at place: EntryPosition? = nil,
     fill: (UnsafeMutableRawPointer) -> Void
   ) throws(DatabaseError) {
-    // 16 bytes for an overflow reference, as two words on the stack.
-    var reference: (UInt64, UInt64) = (0, 0)
-    try withUnsafeMutableBytes(of: &reference) { (buffer) throws(DatabaseError) in
-      // A tuple of two words has an address.
-      let memory = buffer.baseAddress.unsafelyUnwrapped
-      let stored = try storeInRun(length: length, tree: tree, reference: memory, fill: fill)
-      do throws(DatabaseError) {
-        try insert(tree, key, stored, at: place)
-      } catch {
-        undo(stored)
-        throw error
-      }
+    let run = try storeInRun(length: length, fill: fill)
+    do throws(DatabaseError) {
+      try run.withStored { (stored) throws(DatabaseError) in try insert(tree, key, stored, at: place) }
+    } catch {
+      _ = releaseScratch(run)
+      throw error
     }
     changed()
   }

@@ -165,7 +165,7 @@ extension WriteBatch {
 
   /// The separator whose promotion halves the rest by size. Both halves keep at least one.
   private func middleByWeight(_ contents: BranchContents, level: Int) -> Int {
-    let entry = 14 + BranchPage.countWidth(level: level)
+    let entry = 18 + BranchPage.countWidth(level: level)
     let weights = contents.separators.map { entry + $0.count }
     let total = weights.reduce(0, +)
     var left = 0

@@ -93,7 +93,7 @@ extension Cursor {
     let isRequested = readValuesAhead()
     guard tree.source.scratch == nil else { return (key, try value) }
     let stored = try tree.source.storedValue(
-      run, of: leaf.page, isRequested: isRequested, prefetchesEnd: prefetchesValueEnds)
+      run, isRequested: isRequested, prefetchesEnd: prefetchesValueEnds)
     return (key, stored)
   }
 

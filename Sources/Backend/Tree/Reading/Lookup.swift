@@ -104,8 +104,7 @@ extension TreeView {
   private func rest(of result: nt_span, _ key: UnsafeRawBufferPointer) throws(DatabaseError) -> UnsafeRawBufferPointer?
   {
     guard result.count == NT_OVERFLOW, let reference = result.start else { return try getChecked(key) }
-    let leaf = reference - (reference - source.base) & (source.pageSize - 1)
-    return try source.overflowValue(OverflowReference(reference), of: leaf)
+    return try source.overflowValue(OverflowReference(reference))
   }
 
   // MARK: Many keys

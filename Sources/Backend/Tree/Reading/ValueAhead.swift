@@ -32,7 +32,7 @@ struct ValueAhead {
     for i in 0..<count {
       guard let run = source.run(entries.lowerBound &+ i, of: leaf) else { continue }
       pages[i] = source.address(run.first)
-      nt_prefetch(pages[i] + (withEnds ? headerSize &+ run.length &- 1 : headerSize))
+      nt_prefetch(pages[i] + (withEnds ? run.length &- 1 : 0))
     }
     let start = source.meter?.shouldTime(reads: count) == true ? nt_rough_nanoseconds() : nil
     for i in 0..<count { nt_touch(pages[i]) }

@@ -1,0 +1,55 @@
+// A leaf's reference to a value in an overflow run. The run has no header, so a value of one page takes one page, and
+// freeing it reads nothing.
+//
+//   u32 first page of the run · u32 crc32c of the value · u32 value length · u64 transaction that wrote the run
+
+import CNeedletail
+
+let overflowReferenceSize = 20
+
+struct OverflowReference {
+  var first: PageID
+  var crc: UInt32
+  var length: Int
+  /// Tells the `Reclaimer` which snapshots can reach the run.
+  var born: UInt64
+}
+
+extension OverflowReference {
+  @inline(__always) init(_ p: UnsafeRawPointer) {
+    self.init(first: p.u32(0), crc: p.u32(4), length: Int(p.u32(8)), born: p.u64(12))
+  }
+
+  /// Calls `body` with the reference as a leaf stores it.
+  @inline(__always) func withStored(_ body: (StoredValue) throws(DatabaseError) -> Void) throws(DatabaseError) {
+    let words: InlineArray<5, UInt32> = [
+      first, crc, UInt32(length), UInt32(truncatingIfNeeded: born), UInt32(truncatingIfNeeded: born >> 32),
+    ]
+    try withUnsafeBytes(of: words) { (bytes) throws(DatabaseError) in
+      try body(StoredValue(bytes: bytes, isOverflow: true))
+    }
+  }
+
+  @inline(__always) func pages(shift: UInt64) -> Int { (length &+ 1 &<< Int(shift) &- 1) &>> Int(shift) }
+
+  /// The number of the run's pages. Throws unless they lie in a file of `limit` pages.
+  @inline(__always) func checkedPages(shift: UInt64, limit: PageID) throws(DatabaseError) -> Int {
+    guard 1...valueMax ~= length else { throw .corrupt(page: first, reason: .bounds) }
+    guard first != 0, Int(first) &+ pages(shift: shift) <= Int(limit) else {
+      throw .corrupt(page: first, reason: .pageOutOfFile)
+    }
+    return pages(shift: shift)
+  }
+
+  /// Compares the value with its checksum. `read` returns the file's bytes, in pieces of at most 1 MiB.
+  func verify(shift: UInt64, _ read: (_ offset: UInt64, _ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer)
+    throws(DatabaseError)
+  {
+    var found: UInt32 = 0
+    for start in stride(from: 0, to: length, by: 1 << 20) {
+      let piece = try read(UInt64(first) << shift + UInt64(start), min(length - start, 1 << 20))
+      if let bytes = piece.baseAddress { found = nt_crc32c(found, bytes, piece.count) }
+    }
+    guard found == crc else { throw .corrupt(page: first, reason: .checksum) }
+  }
+}
