@@ -94,8 +94,8 @@ class Environment(BaseEnvironment):
     Any number of environments and processes may read the file and take turns at writing it. readonly=True with
     lock=False excludes all writers.
 
-    With sync=False, a process that is killed loses the commits of its last second. create applies to the directory.
-    LMDB's tuning arguments are ignored.
+    With sync=False, commits survive the death of the process, but a failure of the machine can lose those of the last
+    second. create applies to the directory. LMDB's tuning arguments are ignored.
 
     txn_memory is the most memory, in bytes, that a write transaction uses for its changes. A larger transaction writes
     some of them early, and stays atomic. The default is 200 MiB, or an eighth of the memory limit if that is less.

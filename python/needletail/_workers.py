@@ -1,7 +1,7 @@
 """Closes environments when a forked worker of multiprocessing ends.
 
-Such a worker leaves through os._exit(), which skips the library's exit handler. Its unsynced commits would be lost,
-and the next writer would recover as after a crash.
+Such a worker leaves through os._exit(), which skips the library's exit handler. Its last commits would stay
+unsynced, and the next writer would have to recover them.
 """
 
 import contextlib

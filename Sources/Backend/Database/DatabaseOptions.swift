@@ -35,17 +35,18 @@ public struct DatabaseOptions: Sendable {
   /// background within a second, and at once when another process waits. Opening and reading do not change the file. An
   /// update throws `inUse` while the file is open `immutable`, or is open for writing without this option.
   public var takesTurns = false
-  /// Opens the file read-only at its last checkpoint and excludes all writers, even if the file is `shared`. Unlike other
-  /// opens, it keeps its file when another one takes the path.
+  /// Opens the file read-only and excludes all writers, even if the file is `shared`. Unlike other opens, it keeps
+  /// its file when another one takes the path.
   public var immutable = false
-  /// How long a published update may wait before a background thread starts to sync it. This bounds what a crash or a
-  /// signal can lose.
+  /// How long a published update may wait before a background thread starts to sync it. This bounds what a failure
+  /// of the machine can lose.
   ///
   /// The default is one second. With nil, a sole writer's published updates become durable only at a `sync`, a durable
   /// update or `close`. A writer that takes turns never waits for more than a second. If the interval is not positive,
   /// opening throws `invalidSyncInterval`.
   public var syncInterval: Duration? = .seconds(1)
-  /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it.
+  /// Whether to verify a page on its first read after opening. If false, only `check` and edits verify it, so a read
+  /// can return corrupt data, or old data after the disk has lost a write.
   public var verifiesReads = true
   /// Whether the writer issues the `membarrier` system call on behalf of all readers. If false, each read transaction
   /// executes a memory fence instead. Intended for benchmarks.
@@ -68,8 +69,8 @@ public struct DatabaseOptions: Sendable {
   public var updateMemory: Int?
 
   /// Called with the error when closing or releasing the database fails to make the last updates durable. Those updates
-  /// are lost. Also called with `insideUpdate` when `close` is called inside an update, which leaves the database open. The
-  /// default prints to standard error.
+  /// may be lost. Also called with `insideUpdate` when `close` is called inside an update, which leaves the database
+  /// open. The default prints to standard error.
   public var closeFailed: @Sendable (DatabaseError) -> Void = { error in
     let what = error == .insideUpdate ? "still open" : "updates since the last sync are lost"
     printWarning("\(what): \(error)")

@@ -5,8 +5,9 @@ import Synchronization
 /// The guarantee that holds when `update` returns.
 public enum Durability: Sendable {
   /// The update is visible to readers, and becomes durable after `DatabaseOptions.syncInterval`, or at the next `sync`,
-  /// durable update or `close`. A crash before then can lose the whole update, but never a part of it. The call waits for
-  /// the disk only if it follows a durable update that is still being synced.
+  /// durable update or `close`. It survives the death of the process. Until it is durable, a failure of the machine or
+  /// a failed sync can lose the whole update, but never a part of it. The call waits for the disk only if it follows a
+  /// durable update that is still being synced.
   case published
   /// The update has been synced to disk. Readers see it only after that sync.
   case durable
@@ -255,8 +256,8 @@ extension Database {
   }
 
   /// Makes all published updates durable. This takes two disk syncs, or none if nothing has changed. If writers take
-  /// turns, it includes the updates of other processes. It does not wait for an open update, and may be called inside
-  /// one.
+  /// turns, it includes the updates of other processes, even of killed ones. It does not wait for an open update, and
+  /// may be called inside one.
   ///
   /// Throws `io`, `noSpace`, `latched`, `closed`, or `forked`.
   public func sync() throws(DatabaseError) {
