@@ -12,7 +12,7 @@ struct CorruptionTests {
   private static func kinds(_ patient: Patient) -> [(String, [Int])] {
     [
       ("leaf", patient.find(.leaf)), ("branch", patient.find(.branch, level: 1)),
-      ("upper branch", patient.find(.branch, level: 2)), ("overflow", patient.find(.overflow)),
+      ("upper branch", patient.find(.branch, level: 2)), ("overflow", patient.runs),
       ("bitmap", patient.find(.bitmap)),
       ("meta", patient.pageSize < 4096 ? [0, 1, 7, 8, 9, 15] : [0, 1]),
     ]
@@ -79,8 +79,8 @@ struct CorruptionTests {
         let database = try victim.open()
         let id = pages[random.below(pages.count)]
         let header = PageHeader(patient.page(id))
-        // An overflow run's padding, a replaced page and the older bitmap area hold nothing.
-        if kind == "bitmap" || kind == "overflow" && offset >= headerSize { continue }
+        // The older bitmap area holds nothing.
+        if kind == "bitmap" { continue }
         victim.edit(id, seals: false) { page in
           page.storeBytes(of: victim.page(id).byte(offset) ^ 0x10, toByteOffset: offset, as: UInt8.self)
         }

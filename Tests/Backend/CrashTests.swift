@@ -1,5 +1,5 @@
 // A crash at every operation of small workloads. Recovery opens the last acknowledged checkpoint or the one in flight,
-// intact and with no leaked page. The database then accepts writes, even if the recovery crashes too.
+// or a later commit without a sync, intact and with no leaked page. The database then accepts writes, even if the recovery crashes too.
 
 import TestSupport
 import Testing
@@ -15,6 +15,8 @@ final class CrashExplorer {
   private(set) var failure: String?
   private var random: SeededGenerator
   private let pageSize: Int
+  /// As in `Workload`.
+  var commitsUnsynced = false
   /// Crashes within crashes.
   private static let levelsMax = 3
 
@@ -26,13 +28,14 @@ final class CrashExplorer {
   func fail(_ text: String) { failure = failure ?? text }
 
   /// Explores every operation of `store` from here on.
-  func watch(_ store: SimulatedPageStore, level: Int = 1, legal: @escaping () -> [ModelState]) {
+  func watch(_ store: SimulatedPageStore, level: Int = 1, least: UInt64 = 0, legal: @escaping () -> [ModelState]) {
     store.poisonsReleased = true
-    store.observer = { [unowned store] operation in self.explore(store, level: level, operation, legal()) }
+    store.observer = { [unowned store] operation in self.explore(store, level: level, operation, legal(), least: least) }
   }
 
+  /// `least`: the number of the oldest state that a kill may leave.
   func explore(
-    _ store: SimulatedPageStore, level: Int, _ operation: SimulatedPageStore.Operation?, _ legal: [ModelState]
+    _ store: SimulatedPageStore, level: Int, _ operation: SimulatedPageStore.Operation?, _ legal: [ModelState], least: UInt64 = 0
   ) {
     let all = SimulatedPageStore.Survival.allCases
     let survivals = level == 1 ? all : [all[random.below(all.count)]]
@@ -42,23 +45,23 @@ final class CrashExplorer {
     }
     guard failure == nil, level == 1 || random.below(4) == 0 else { return }
     verify(
-      store.processCrash(), level, legal, "level \(level) process crash at \(store.operations): \(describe(operation))")
+      store.processCrash(), level, legal, "level \(level) process crash at \(store.operations): \(describe(operation))", least: least)
   }
 
   private func describe(_ operation: SimulatedPageStore.Operation?) -> String { operation.map { "\($0)" } ?? "end" }
 
   /// `image` must open as one of the `legal` states.
-  func verify(_ image: SimulatedPageStore, _ level: Int, _ legal: [ModelState], _ label: String, always: Bool = false) {
+  func verify(_ image: SimulatedPageStore, _ level: Int, _ legal: [ModelState], _ label: String, always: Bool = false, least: UInt64 = 0) {
     images += 1
     if level > 1 { deeper += 1 }
     image.poisonsReleased = true
     let goesDeeper = level < Self.levelsMax && (always || random.below(20) == 0)
-    if goesDeeper { watch(image, level: level + 1) { legal } }
+    if goesDeeper { watch(image, level: level + 1, least: least) { legal } }
     do {
       let database = try Database(store: image, path: "image", options: options(pageSize: pageSize))
       let number = try database.withSnapshot { $0.word(0) }
-      guard let state = legal.first(where: { $0.number == number }) else {
-        throw Difference("state \(number), legal are \(legal.map { $0.number })")
+      guard let state = legal.first(where: { $0.number == number }), number >= least else {
+        throw Difference("state \(number), legal are \(legal.map { $0.number }) from \(least) on")
       }
       try database.compare(state)
       try database.expectSound()
@@ -78,7 +81,10 @@ final class CrashExplorer {
     on image: SimulatedPageStore, _ database: Database, _ state: ModelState, _ level: Int
   ) throws {
     let workload = Workload(seed: random.next(), store: image, database: database, state: state)
-    watch(image, level: level + 1) { [unowned workload] in workload.legal }
+    workload.commitsUnsynced = commitsUnsynced
+    image.observer = { [unowned image, unowned workload] operation in
+      self.explore(image, level: level + 1, operation, workload.legal, least: workload.unsynced)
+    }
     for _ in 0..<3 { try workload.batch() }
     try workload.checkpoint()
     try workload.batch()
@@ -125,6 +131,17 @@ struct CrashTests {
       overlaps: true)
   }
 
+  @Test(arguments: seeds(6)) func everyUnsyncedCommitSurvivesAKillAndAPowerCutLeavesACompleteCommit(seed: UInt64) throws {
+    try explore(
+      seed: seed &+ 5000, steps: 10, pageSize: [512, 1024, 4096][Int(seed % 3)], largeValues: false, spills: seed % 4 == 0,
+      overlaps: seed % 5 == 0, commitsUnsynced: true)
+  }
+
+  /// Large values make the file grow, and add wide groups.
+  @Test(.tags(.long), arguments: seeds(3)) func unsyncedCommitsThatGrowTheFileSurviveAKill(seed: UInt64) throws {
+    try explore(seed: seed &+ 6000, steps: 8, pageSize: 512, largeValues: true, commitsUnsynced: true)
+  }
+
   /// A copy-on-write disk is full at random times. An operation that finds no free space has no effect.
   @Test(.tags(.long), arguments: seeds(8)) func theDatabaseRecoversFromACrashAtAnyPointWhileTheDiskIsIntermittentlyFull(
     seed: UInt64
@@ -137,8 +154,9 @@ struct CrashTests {
     let workload = Workload(seed: seed, store: store, database: database, state: ModelState())
     store.poisonsReleased = true
     store.observer = { [unowned store, unowned workload] operation in
-      explorer.explore(store, level: 1, operation, workload.legal)
+      explorer.explore(store, level: 1, operation, workload.legal, least: workload.unsynced)
     }
+    workload.commitsUnsynced = seed % 3 == 0
     var random = SeededGenerator(seed ^ 0xF011)
     var rejections = 0
     for _ in 0..<24 where explorer.failure == nil {
@@ -211,7 +229,7 @@ struct CrashTests {
       let grows = seed % 4 == 3
       let explorer = try explore(
         seed: seed, steps: grows ? 10 : 14, pageSize: grows && seed % 8 == 3 ? 4096 : seed % 5 == 0 ? 1024 : 512,
-        largeValues: grows, isPaced: seed % 3 == 0 && !grows, overlaps: seed % 7 < 2)
+        largeValues: grows, isPaced: seed % 3 == 0 && !grows, overlaps: seed % 7 < 2, commitsUnsynced: seed % 11 < 5)
       if (images + explorer.images) / 5000 > images / 5000 {
         print("crash images: \(images + explorer.images), seed \(seed)")
       }
@@ -227,7 +245,7 @@ struct CrashTests {
 
   @discardableResult private func explore(
     seed: UInt64, steps: Int, pageSize: Int, largeValues: Bool, spills: Bool = false, isPaced: Bool = false,
-    overlaps: Bool = false
+    overlaps: Bool = false, commitsUnsynced: Bool = false
   ) throws -> CrashExplorer {
     let explorer = CrashExplorer(seed: seed, pageSize: pageSize)
     let store = SimulatedPageStore()
@@ -237,9 +255,9 @@ struct CrashTests {
     if isPaced { database.paceCheckpoints { _ in true } }
     let workload = Workload(
       seed: seed, store: store, database: database, state: ModelState(), largeValues: largeValues)
-    workload.overlaps = overlaps
+    (workload.overlaps, workload.commitsUnsynced, explorer.commitsUnsynced) = (overlaps, commitsUnsynced, commitsUnsynced)
     store.observer = { [unowned store, unowned workload] operation in
-      explorer.explore(store, level: 1, operation, workload.legal)
+      explorer.explore(store, level: 1, operation, workload.legal, least: workload.unsynced)
       // The writer does not wait for a checkpoint: let it work in the middle of one.
       if workload.begun != nil, !workload.isWriting, workload.random.below(3) == 0 {
         do { try workload.batch() } catch { explorer.fail("batch during a checkpoint: \(error)") }
@@ -262,7 +280,7 @@ struct CrashTests {
     #expect(store.rangeSyncs.isEmpty != isPaced, "seed \(seed)")
     // A batch of few pages is not spilled.
     for _ in 0..<200 where spills && workload.spills == 0 && explorer.failure == nil { try workload.batch() }
-    if explorer.failure == nil { explorer.explore(store, level: 1, nil, workload.legal) }
+    if explorer.failure == nil { explorer.explore(store, level: 1, nil, workload.legal, least: workload.unsynced) }
     #expect(workload.spills > 0 || !spills, "seed \(seed)")
     store.observer = nil
     workload.finish()

@@ -142,6 +142,7 @@ struct ForeignPagesTests {
     victim.edit(branch) { page in
       let editor = BranchEditor(page, pageSize: 512)
       editor.setChild(1, editor.view.child(0))
+      editor.setChecksum(1, editor.view.checksum(0))
     }
     let database = try victim.open(verifiesReads: false)
     defer { database.close() }

@@ -223,28 +223,21 @@ struct MergeTests {
     try database.expectSound()
   }
 
-  @Test func deletingOrReplacingACorruptValueFailsOnlyIfItsOverflowPageHeaderIsCorrupt() throws {
-    let original = try Patient(pageSize: 512)
-    let keys = original.entries.filter { $0.value.count > 512 }.keys.sorted(by: lexicographic)
-    // The value, and the header's checksum, number, transaction, type and page count.
-    for offset in [headerSize, 0, 4, 15, 16, 24] {
-      let patient = original.copy()
-      for id in patient.find(.overflow) {
-        patient.edit(id, seals: offset > 0) { $0.assumingMemoryBound(to: UInt8.self)[offset] ^= 0x20 }
-      }
-      let database = try patient.open()
-      let (tree, old) = (try #require(database.tree(named: "t")), try database.makeReader())
-      defer { old.free() }
-      let before = old.pin()
-      let results = try database.write { batch in
-        [
-          (try? batch.delete(tree, keys[0])) != nil, (try? batch.put(tree, keys[1], [1])) != nil,
-          (try? batch.deleteRange(tree, from: nil, to: nil)) != nil,
-        ]
-      }
-      #expect(results.allSatisfy { $0 == (offset == headerSize) }, "offset \(offset)")
-      // Freeing a value must not mark it as verified.
-      for key in keys { #expect(throws: DatabaseError.self) { try before.tree(tree).value(key) } }
+  @Test func aCorruptValueCanBeDeletedOrReplaced() throws {
+    let patient = try Patient(pageSize: 512)
+    let keys = patient.entries.filter { $0.value.count > 512 }.keys.sorted(by: lexicographic)
+    for id in patient.runs { patient.edit(id) { $0.assumingMemoryBound(to: UInt8.self)[0] ^= 0x20 } }
+    let database = try patient.open()
+    let (tree, old) = (try #require(database.tree(named: "t")), try database.makeReader())
+    defer { old.free() }
+    let before = old.pin()
+    try database.write { batch in
+      #expect(try batch.delete(tree, keys[0]))
+      try batch.put(tree, keys[1], [1])
+      _ = try batch.deleteRange(tree, from: nil, to: nil)
     }
+    try database.expectSound()
+    // Freeing a value must not mark it as verified.
+    for key in keys { #expect(throws: DatabaseError.self) { try before.tree(tree).value(key) } }
   }
 }

@@ -46,7 +46,7 @@ struct MetaTests {
     let page = UnsafeMutableRawPointer.allocate(byteCount: metaSize, alignment: 16)
     defer { page.deallocate() }
     let meta = Meta(checkpoint: 1, transaction: 1, pages: 16, storeID: 1)
-    meta.encode(into: page, pageSize: 4096)
+    page.copyMemory(from: meta.bytes(pageSize: 4096), byteCount: metaSize)
     #expect(try UnsafeRawPointer(page).u32(8) == 4 && Meta(decoding: page, fileSize: 1 << 16) == meta)
     page.setU32(8, version)
     page.setU32(metaSize - 4, nt_crc32c(0, page, metaSize - 4))

@@ -77,18 +77,13 @@ struct MovedRunTests {
     try database.withSnapshot { try expect(0..<3, in: "t", $0) }
   }
 
-  /// The value, and the header's checksum, number, transaction, type and page count.
-  @Test(arguments: [headerSize, 0, 4, 15, 16, 24])
-  func aMoveRejectsACorruptHeaderAndKeepsACorruptValueDetectable(offset: Int) throws {
+  @Test func aMoveKeepsACorruptValueDetectable() throws {
     let patient = try Patient(pageSize: 512)
     let key = try #require(patient.entries.filter { $0.value.count > 512 }.keys.min { $0.count < $1.count })
-    for id in patient.find(.overflow) {
-      patient.edit(id, seals: offset > 0) { $0.assumingMemoryBound(to: UInt8.self)[offset] ^= 0x20 }
-    }
+    for id in patient.runs { patient.edit(id) { $0.assumingMemoryBound(to: UInt8.self)[0] ^= 0x20 } }
     let database = try patient.open()
-    let isMoved = (try? database.write { try $0.archive(key) }) != nil
-    #expect(isMoved == (offset == headerSize))
-    let owner = try #require(database.tree(named: isMoved ? "history" : "t"))
+    try database.write { try $0.archive(key) }
+    let owner = try #require(database.tree(named: "history"))
     #expect(throws: DatabaseError.self) { try database.withSnapshot { try $0.tree(owner).value(key) } }
   }
 

@@ -1,6 +1,5 @@
 // Edits the pages of a database directly. The checksum can be recomputed, so that the corruption looks intact.
 
-import CNeedletail
 import Testing
 
 @testable import NeedletailBackend
@@ -11,6 +10,7 @@ struct Patient {
   let store: SimulatedPageStore
   let pageSize: Int
   let entries: [[UInt8]: [UInt8]]
+  let map: PageMap
 
   /// A tree of three levels with overflow values, checkpointed, closed. `gap`: free pages before it.
   init(pageSize: Int, count: Int = 400, gap: Int = 0) throws {
@@ -34,12 +34,14 @@ struct Patient {
     try database.expectSound()
     database.close()
     self.entries = entries
+    map = try PageMap(store)
   }
 
   private init(copying other: Patient) {
     store = other.store.processCrash()
     pageSize = other.pageSize
     entries = other.entries
+    map = other.map
   }
 
   func copy() -> Patient { Patient(copying: self) }
@@ -62,19 +64,36 @@ struct Patient {
     }
   }
 
-  /// Changes a page. `seals` recomputes its checksum.
+  /// The first pages of the overflow runs.
+  var runs: [Int] { map.runs.map { Int($0.first) } }
+
+  /// Changes a page. `seals` recomputes its checksum, and those of its ancestors.
   func edit(_ id: Int, seals: Bool = true, _ body: (UnsafeMutableRawPointer) -> Void) {
     var copy = bytes(id)
     copy.withUnsafeMutableBytes { buffer in
       guard let page = buffer.baseAddress else { return }
       body(page)
-      if seals {
-        let covered =
-          page.load(fromByteOffset: 16, as: UInt8.self) == PageType.overflow.rawValue ? headerSize : pageSize
-        page.setU32(0, nt_crc32c(0, page + 4, covered - 4))
-      }
+      if seals, !runs.contains(id) { MutablePageHeader(page).seal(pageSize: pageSize) }
     }
     store.damage(copy, at: id * pageSize)
+    guard seals else { return }
+    let checksum = PageHeader(page(id)).crc
+    if let parent = map.parents[id] { return edit(parent.page) { $0.setU32(parent.offset, checksum) } }
+    editMetas { meta in
+      for i in meta.trees.indices where meta.trees[i].root.page == id { meta.trees[i].root.checksum = checksum }
+    }
+  }
+
+  /// Changes the valid meta pages that have trees.
+  func editMetas(_ change: (inout Meta) -> Void) {
+    for slot in 0...1 {
+      let offset = FileLayout.metaOffset(slot: slot, pageSize: pageSize)
+      guard var meta = try? Meta(decoding: store.base + offset, fileSize: store.size), !meta.trees.isEmpty else {
+        continue
+      }
+      change(&meta)
+      store.damage(meta.bytes(pageSize: pageSize), at: offset)
+    }
   }
 
   /// Gives an entry the highest key of its length that the leaf's prefix allows.
@@ -161,6 +180,39 @@ struct Patient {
     var sum: UInt8 = 0
     for byte in bytes { sum &+= byte }
     blackHole(sum)
+  }
+}
+
+/// What the last checkpoint of an intact file reaches.
+struct PageMap {
+  /// Each tree page but the roots, with the place of its checksum.
+  private(set) var parents: [Int: (page: Int, offset: Int)] = [:]
+  private(set) var treePages: Set<Int> = []
+  private(set) var runs: [OverflowReference] = []
+
+  init(_ store: any MappedFile) throws {
+    let (meta, _, pageSize) = try Database.chooseMeta(fileSize: store.size, path: "map") { store.base + $0 }
+    var pending = meta.trees.map { Int($0.root.page) }.filter { $0 != 0 }
+    while let id = pending.popLast() {
+      treePages.insert(id)
+      let (leaf, branch) = (LeafPage(store.base + id * pageSize), BranchPage(store.base + id * pageSize))
+      guard branch.level > 0 else {
+        runs += (0..<leaf.count).compactMap { leaf.overflow(at: leaf.recordOffset($0, count: leaf.count)) }
+        continue
+      }
+      for i in 0...branch.count {
+        parents[Int(branch.child(i))] = (id, BranchPage.checksumsOffset(branch.count, level: branch.level) + 4 * i)
+        pending.append(Int(branch.child(i)))
+      }
+    }
+  }
+}
+
+extension Meta {
+  func bytes(pageSize: Int) -> [UInt8] {
+    var bytes: [UInt8] = []
+    try! withPage(at: 0, pageSize: pageSize) { bytes = Array($0.bytes) }
+    return bytes
   }
 }
 

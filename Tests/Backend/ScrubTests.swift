@@ -85,24 +85,18 @@ struct ScrubTests {
     try fill(database, &random, entries: 300, large: 1500)
     let scrubber = try Scrubber(database)
     var inRuns: [Int: Int] = [:]
-    for page in 0..<Int(store.size / 512) {
-      let header = PageHeader(store.base + page * 512)
-      if header.type == PageType.overflow.rawValue, header.id == PageID(page), header.isOverflowIntact {
-        for i in 0..<header.upper { inRuns[page + i] = page }
-      }
+    for run in try PageMap(store).runs {
+      for i in 0..<run.pages(shift: 9) { inRuns[Int(run.first) + i] = Int(run.first) }
     }
     let live = database.withWriter { (0..<$0.published.pages).filter($0.published.isLive) }
     #expect(live.count > 100)
     for page in live {
       // The last page of a run has bytes that belong to nothing.
-      let at = page * 512 + (inRuns[page] != nil && inRuns[page] != page ? 0 : random.below(400))
+      let at = page * 512 + (inRuns[page] != nil ? 0 : random.below(400))
       let byte = (store.base + at).byte(0)
       store.damage([byte ^ UInt8(1 + random.below(255))], at: at)
       let found = Set(pass(scrubber).damage.map(\.page))
-      // A short value ends within its first page, and a change after its end is not corruption.
-      let isSlack = inRuns[page] == page && found.isEmpty
-      if !isSlack { #expect(found == [UInt32(inRuns[page] ?? page)], "seed \(seed) page \(page) byte \(at % 512)") }
-      if isSlack { #expect(try database.check().isClean) }
+      #expect(found == [UInt32(inRuns[page] ?? page)], "seed \(seed) page \(page) byte \(at % 512)")
       store.damage([byte], at: at)
     }
     #expect(pass(scrubber).damage == [])

@@ -174,8 +174,19 @@ struct StructureTests {
       Damage(name: "value's length", reasons: [.checksum]) { patient in
         let run = try overflowing(patient)[0]
         patient.edit(run.leaf) {
-          $0.setU64(run.reference + 8, UnsafeRawPointer($0).u64(run.reference + 8) - 1)
+          $0.setU32(run.reference + 8, UnsafeRawPointer($0).u32(run.reference + 8) - 1)
         }
+      },
+      Damage(name: "value from the future", reasons: [.transaction]) { patient in
+        let run = try overflowing(patient)[0]
+        patient.edit(run.leaf) { $0.setU64(run.reference + 12, 1 << 60) }
+      },
+      Damage(name: "child's checksum", reasons: [.stale]) { patient in
+        let id = try branch(patient, 1)
+        patient.edit(id) { BranchEditor($0, pageSize: patient.pageSize).setChecksum(1, BranchPage($0).checksum(0)) }
+      },
+      Damage(name: "root's checksum", reasons: [.stale]) { patient in
+        patient.editMetas { $0.trees[0].root.checksum ^= 1 }
       },
       Damage(name: "overflow run shared by two entries", reasons: [.sharedPage]) { patient in
         let runs = try overflowing(patient)
@@ -191,7 +202,7 @@ struct StructureTests {
               UnsafeRawPointer(page).u64(headerSize + 8 * (id / 64)) & ~(1 << UInt64(id % 64)))
           }
         }
-        try editMetas(patient) { $0.bitmap = 0 }
+        patient.editMetas { $0.bitmap = 0 }
       },
       Damage(name: "free page marked used", reasons: [.leakedPage]) { patient in
         let id = 3000
@@ -202,32 +213,21 @@ struct StructureTests {
               UnsafeRawPointer(page).u64(headerSize + 8 * (id / 64)) | 1 << UInt64(id % 64))
           }
         }
-        try editMetas(patient) { $0.bitmap = 0 }
+        patient.editMetas { $0.bitmap = 0 }
       },
       Damage(name: "tree's count in the meta page", reasons: [.count]) { patient in
-        try editMetas(patient) { $0.trees[0].root.live += 1 }
+        patient.editMetas { $0.trees[0].root.addLive(1) }
       },
       Damage(name: "tree lost from the meta page", reasons: [.leakedPage]) { patient in
-        try editMetas(patient) { $0.trees.removeAll() }
+        patient.editMetas { $0.trees.removeAll() }
       },
       Damage(name: "root's level", reasons: [.kind]) { patient in
-        try editMetas(patient) { $0.trees[0].root.level += 1 }
+        patient.editMetas { meta in
+          let root = meta.trees[0].root
+          meta.trees[0].root = TreeRoot(page: root.page, checksum: root.checksum, level: root.level + 1, live: root.live)
+        }
       },
     ]
-  }
-
-  private static func editMetas(_ patient: Patient, _ change: (inout Meta) -> Void) throws {
-    for offset in [0, 4096] {
-      guard var meta = try? Meta(decoding: patient.page(0) + offset, fileSize: patient.store.size),
-        !meta.trees.isEmpty
-      else { continue }
-      change(&meta)
-      var bytes = [UInt8](repeating: 0, count: metaSize)
-      bytes.withUnsafeMutableBytes {
-        $0.baseAddress.map { meta.encode(into: $0, pageSize: patient.pageSize) }
-      }
-      patient.store.damage(bytes, at: offset)
-    }
   }
 
   @Test func theIntegrityCheckReportsEachKindOfBTreeDamageWithAMatchingReason() throws {

@@ -101,7 +101,7 @@ struct TreeStatisticsTests {
     defer { database.close() }
     var kinds: Set<String> = []
     var found = ""
-    for page in PageDump.metaPages(pageSize: 512)..<Int(store.size / 512) {
+    for page in FileLayout.metaPages(pageSize: 512)..<Int(store.size / 512) {
       let type = PageHeader(store.base + page * 512).type
       guard type != 0, PageHeader(store.base + page * 512).id == PageID(page) else { continue }
       let text = text(store, page)
@@ -109,9 +109,9 @@ struct TreeStatisticsTests {
       kinds.insert(String(text.split(separator: " ")[2]))
       if text.contains("greeting") { found = text }
     }
-    #expect(kinds == ["leaf", "branch", "first", "bitmap"])
+    #expect(kinds == ["leaf", "branch", "bitmap"])
     #expect(found.contains(#""greeting" = "hello \"you\"\x0a""#))
-    let meta = MetaDump.text(UnsafeRawBufferPointer(start: store.base, count: 4096), slot: 0, fileBytes: store.size)
+    let meta = MetaDump.text(UnsafeRawBufferPointer(start: store.base, count: 4096), name: "meta", fileBytes: store.size)
     #expect(meta.contains("checkpoint") && meta.contains("\"some\""))
   }
 
@@ -131,7 +131,7 @@ struct TreeStatisticsTests {
       let text = bytes.withUnsafeBytes {
         PageDump.text($0, number: UInt64(page), isHex: random.below(2) == 0, showsAll: random.below(2) == 0)
       }
-      if text.contains("WRONG") || text.contains("DAMAGED") || text.contains("no type") { said += 1 }
+      if text.contains("WRONG") || text.contains("DAMAGED") || text.contains("no valid header") { said += 1 }
     }
     #expect(said > 600, "seed \(seed)")
   }

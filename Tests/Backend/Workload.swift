@@ -125,7 +125,15 @@ final class Workload {
     }
   }
 
-  var legal: [ModelState] { begun.map { [durable, $0] } ?? [durable] }
+  /// Whether most batches are commits without a sync, which must survive a kill.
+  var commitsUnsynced = false
+  /// Then: the states since `durable`, the one that is being committed, and the number of the last unsynced one.
+  private var recent: [ModelState] = []
+  private var committing: ModelState?
+  private(set) var unsynced: UInt64 = 0
+
+  /// What a power cut may leave.
+  var legal: [ModelState] { [durable] + recent.filter { $0.number > durable.number } + [begun, committing].compactMap { $0 } }
 
   func step() throws {
     switch random.below(12) {
@@ -154,8 +162,10 @@ final class Workload {
     var next = state
     next.number += 1
     let (abandons, spillsBefore) = (random.below(8) == 0, spills)
+    let durability: Durability? = commitsUnsynced && random.below(4) > 0 ? .published : nil
+    defer { committing = nil }
     do {
-      try database.write { batch in
+      try database.write(durability) { batch in
         hasAbandonedSpill = false
         for _ in 0..<1 + random.below(14) {
           try edit(batch, &next)
@@ -165,8 +175,11 @@ final class Workload {
         batch.setWord(0, next.number)
         batch.setWord(7, next.number &* 3)
         if abandons { throw Abandoned() }
+        if commitsUnsynced { committing = next }
       }
       state = next
+      if commitsUnsynced { recent.append(next) }
+      if durability != nil { unsynced = next.number }
     } catch is Abandoned { hasAbandonedSpill = spills > spillsBefore }
   }
 
@@ -200,6 +213,8 @@ final class Workload {
     case 1: length = random.below(4 * database.geometry.pageSize)
     // Some values exceed the capacity of a group of 512-byte pages.
     case 2 where largeValues: length = random.below(12) == 0 ? 2_100_000 : random.below(500_000)
+    // Around the longest entry of a leaf.
+    case 3: length = database.geometry.entryMax - random.below(64)
     default: length = random.below(50)
     }
     let byte = UInt8(truncatingIfNeeded: random.next())

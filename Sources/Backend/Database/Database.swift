@@ -61,7 +61,7 @@ public final class Database: @unchecked Sendable {
   // MARK: Opening
 
   /// Opens the database in `store`, or creates one if the store is empty. After an error the caller must close the
-  /// store, which may already be closed. Without `savesAtClose`, closing acts as a crash: only checkpoints survive.
+  /// store, which may already be closed. Without `savesAtClose`, closing acts as a kill.
   package convenience init(
     store: any PageStore, path: String, options: DatabaseOptions, savesAtClose: Bool = false
   ) throws(DatabaseError) {
@@ -113,7 +113,7 @@ public final class Database: @unchecked Sendable {
     space = opened.free
     writer = Writer(
       newest: first, published: PublishedPages(opened.free), snapshots: snapshots, names: names,
-      checkpoints: CheckpointState(opened), unsynced: UnsyncedState(opened))
+      checkpoints: CheckpointState(opened), unsynced: UnsyncedState(recovered: opened.unsynced?.added))
     batch = WriteBatch(geometry: geometry, base: store.base, verified: tables.verified, cache: cache, options: options)
     batch.attach(to: self)
     readers.database = self

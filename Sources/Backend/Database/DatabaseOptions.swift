@@ -72,7 +72,7 @@ public struct DatabaseOptions: Sendable {
   /// may be lost. Also called with `insideUpdate` when `close` is called inside an update, which leaves the database
   /// open. The default prints to standard error.
   public var closeFailed: @Sendable (DatabaseError) -> Void = { error in
-    let what = error == .insideUpdate ? "still open" : "updates since the last sync are lost"
+    let what = error == .insideUpdate ? "still open" : "updates since the last sync may be lost"
     printWarning("\(what): \(error)")
   }
   /// Called if a shared read-only open cannot use the `-shm` file, and so excludes writers. Also called, once, if the path

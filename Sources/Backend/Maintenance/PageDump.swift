@@ -29,8 +29,13 @@ package struct PageDump {
     return size
   }
 
-  /// The number of pages that the two meta pages occupy.
-  package static func metaPages(pageSize: Int) -> Int { FileLayout.metaPages(pageSize: pageSize) }
+  /// The meta pages that overlap a page.
+  package static func metas(inPage number: UInt64, pageSize: Int) -> [(name: String, offset: Int)] {
+    let all: [(name: String, offset: Int)] =
+      (0...1).map { ("meta page \($0)", FileLayout.metaOffset(slot: $0, pageSize: pageSize)) }
+      + (0...1).map { ("unsynced meta page \($0)", FileLayout.unsyncedMetaOffset(slot: $0, pageSize: pageSize)) }
+    return all.filter { UInt64($0.offset / pageSize)...UInt64(($0.offset + metaSize - 1) / pageSize) ~= number }
+  }
 
   private mutating func line(_ text: String) { lines.append(text) }
 
@@ -60,7 +65,9 @@ package struct PageDump {
     line("  transaction  \(header.transaction)")
   }
 
-  private func hex(_ value: UInt32) -> String {
+  private func hex(_ value: UInt32) -> String { Self.hex(value) }
+
+  fileprivate static func hex(_ value: UInt32) -> String {
     let digits = String(value, radix: 16)
     return String(repeating: "0", count: 8 - digits.count) + digits
   }
@@ -208,25 +215,28 @@ package struct PageDump {
 
 /// A meta page as text.
 package enum MetaDump {
-  package static func text(_ bytes: UnsafeRawBufferPointer, slot: Int, fileBytes: UInt64) -> String {
-    guard bytes.count >= metaSize, let page = bytes.baseAddress else { return "meta page \(slot): cut short\n" }
+  package static func text(_ bytes: UnsafeRawBufferPointer, name: String, fileBytes: UInt64) -> String {
+    guard bytes.count >= metaSize, let page = bytes.baseAddress else { return "\(name): cut short\n" }
     let meta: Meta
     do { meta = try Meta(decoding: page, fileSize: fileBytes) } catch {
       switch error {
-      case .noMagic: return "meta page \(slot): DAMAGED or never written: it does not begin with NEEDLETL\n"
-      case .version(let version): return "meta page \(slot): of format version \(version)\n"
-      case .damaged(let what): return "meta page \(slot): DAMAGED: \(what)\n"
+      case .noMagic where bytes.allSatisfy { $0 == 0 }: return "\(name): all zeros\n"
+      case .noMagic: return "\(name): DAMAGED: it does not begin with NEEDLETL\n"
+      case .version(let version): return "\(name): of format version \(version)\n"
+      case .damaged(let what): return "\(name): DAMAGED: \(what)\n"
       }
     }
-    var text = "meta page \(slot)\n  checkpoint   \(meta.checkpoint)\n  transaction  \(meta.transaction)\n"
+    var text = "\(name)\n  checkpoint   \(meta.checkpoint)\n  transaction  \(meta.transaction)\n"
     text += "  pages        \(meta.pages)\n  store id     \(String(meta.storeID, radix: 16))\n"
     text += "  user words   \(meta.wordList.map { "\($0)" }.joined(separator: " "))\n"
     for (i, tree) in meta.trees.enumerated() {
-      let name = Array(tree.name.utf8).withUnsafeBytes { PageDump.quoted($0) }
-      text += "  tree \(i)       \(name): "
+      let quoted = Array(tree.name.utf8).withUnsafeBytes { PageDump.quoted($0) }
+      text += "  tree \(i)       \(quoted): "
       text +=
         tree.root.page == 0
-        ? "empty\n" : "\(tree.root.live) entries, root page \(tree.root.page) at level \(tree.root.level)\n"
+        ? "empty\n"
+        : "\(tree.root.live) entries, root page \(tree.root.page) at level \(tree.root.level), "
+          + "checksum \(PageDump.hex(tree.root.checksum))\n"
     }
     return text
   }

@@ -103,7 +103,7 @@ extension Database {
       if !isHeld { try turns.lock.acquire(until: end_ns, path: path, mayOvertake: mayOvertake) }
       try withAllLocks { () throws(DatabaseError) in
         if !isHeld { try beginTurn(turns) }
-        // This process writes after its exit handler, so a crash could lose updates again.
+        // This process writes after its exit handler, so a power failure could lose updates again.
         if writer.checkpoints.hasMarkedClose, !mutant(.markKeptAfterExit) { try checkpointLocked(force: true) }
       }
     } catch {
@@ -167,7 +167,7 @@ extension Database {
     (space, writer.published) = (opened.free, PublishedPages(opened.free))
     writer.reclaimer = Reclaimer()
     writer.checkpoints.reload(opened)
-    writer.unsynced = UnsyncedState(opened)
+    writer.unsynced = UnsyncedState(recovered: opened.unsynced?.added)
     let snapshot = writer.snapshots.take()
     Snapshot.fill(snapshot, from: meta, limit: PageID(opened.free.pages), names: writer.names)
     show(snapshot, &writer)
@@ -241,7 +241,11 @@ extension Database {
     defer { Forks.allow() }
     try checkpointer.lock.holding { () throws(DatabaseError) in
       try withWriter { (writer) throws(DatabaseError) in try writer.checkWritable() }
-      try store.sync()
+      do throws(DatabaseError) { try store.sync() } catch {
+        // The kernel reports the error only once.
+        withWriter { $0.fail(error) }
+        throw error
+      }
     }
   }
 

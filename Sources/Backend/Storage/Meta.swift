@@ -63,8 +63,7 @@ struct Meta: Equatable {
 
   func layout(pageSize: Int) -> FileLayout { FileLayout(pageSize: pageSize, firstWide: firstWide) }
 
-  func encode(into page: UnsafeMutableRawPointer, pageSize: Int) {
-    memset(page, 0, metaSize)
+  private func encode(intoZeros page: UnsafeMutableRawPointer, pageSize: Int) {
     page.setU64(0, magic)
     page.setU32(8, formatVersion)
     page.setU32(12, UInt32(pageSize))
@@ -96,7 +95,7 @@ struct Meta: Equatable {
   func withPage(at offset: Int, pageSize: Int, _ body: (PageRun) throws(DatabaseError) -> Void) throws(DatabaseError) {
     var page = InlineArray<512, UInt64>(repeating: 0)
     try withUnsafeMutableBytes(of: &page) { (page) throws(DatabaseError) in
-      page.baseAddress.map { encode(into: $0, pageSize: pageSize) }
+      page.baseAddress.map { encode(intoZeros: $0, pageSize: pageSize) }
       try body(PageRun(offset: UInt64(offset), bytes: UnsafeRawBufferPointer(page)))
     }
   }

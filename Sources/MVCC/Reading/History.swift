@@ -72,7 +72,7 @@ struct History {
 
   /// A value tends to keep its size, and a new key has replaced no record. A wrong guess only costs a get.
   @inline(__always) private static func isLargeUpdate(_ version: Version) -> Bool {
-    version.fields.count > 1400 && RecordFields.isUpdate(version.fields, at: version.revision.main)
+    version.fields.count > 1900 && RecordFields.isUpdate(version.fields, at: version.revision.main)
   }
 
   private mutating func link(_ change: Revision, _ kind: LogRow.Kind, _ key: UnsafeRawBufferPointer) throws(MVCCError)

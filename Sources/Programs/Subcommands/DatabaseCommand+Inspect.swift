@@ -157,12 +157,11 @@ private struct RawDatabaseFile {
   /// Nil beyond the end of the file.
   func text(ofPage number: UInt64, isHex: Bool, showsAll: Bool) throws(DatabaseCommand.Failure) -> String? {
     guard number < bytes / UInt64(pageSize) else { return nil }
-    let metaPages = UInt64(PageDump.metaPages(pageSize: pageSize))
-    if number < metaPages {
-      let slot = Int(number / (metaPages / 2))
-      guard let page = Self.read(descriptor, 4096, at: UInt64(slot * max(4096, pageSize))) else { throw unreadable }
-      return page.withUnsafeBytes { MetaDump.text($0, slot: slot, fileBytes: bytes) }
+    let metas = try PageDump.metas(inPage: number, pageSize: pageSize).map { (meta) throws(DatabaseCommand.Failure) in
+      guard let page = Self.read(descriptor, 4096, at: UInt64(meta.offset)) else { throw unreadable }
+      return page.withUnsafeBytes { MetaDump.text($0, name: meta.name, fileBytes: bytes) }
     }
+    guard metas.isEmpty else { return metas.joined() }
     guard let page = Self.read(descriptor, pageSize, at: number * UInt64(pageSize)) else { throw unreadable }
     return page.withUnsafeBytes { PageDump.text($0, number: number, isHex: isHex, showsAll: showsAll) }
   }

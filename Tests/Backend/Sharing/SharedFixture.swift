@@ -59,10 +59,10 @@ struct SharedFixture {
 }
 
 extension Database {
-  /// Overwrites every value with its generation's number. `syncs`: as a durable update, up to its sync.
-  func write(generations: ClosedRange<UInt8>, syncs: Bool = false) throws {
+  /// Overwrites every value with its generation's number. A durable update ends before its sync.
+  func write(generations: ClosedRange<UInt8>, _ durability: Durability? = nil) throws {
     for generation in generations {
-      try write(syncs ? .durable : nil) { batch in
+      try write(durability) { batch in
         let tree = try batch.openTree("t")
         for i in 0..<SharedFixture.keys {
           try batch.put(tree, Array("key \(i)".utf8), [UInt8](repeating: generation, count: i % 50 == 0 ? 2000 : 60))

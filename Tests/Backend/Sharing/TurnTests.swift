@@ -78,7 +78,7 @@ extension Database {
       let place = random.below(3)
       switch generation == 0 ? 9 : random.below(10) {
       case 0:
-        try writers[place].write(generations: 200...200)
+        try writers[place].write(generations: 200...200, random.pick([nil, .published]))
         writers[place].close()
         writers[place] = try fixture.turnTaker(crashes: true)
       case 1: try fixture.writer().write(generations: 201...201)
@@ -133,6 +133,33 @@ extension Database {
       #expect(first.hasTurn)
     }
     #expect(!first.hasTurn)
+  }
+
+  /// The checkpoint and its handover are then older than the commit, and readers still use both.
+  @Test func theNextWriterContinuesFromAKilledWritersUnsyncedCommit() throws {
+    let fixture = try SharedFixture()
+    let (first, second) = (try fixture.turnTaker(crashes: true), try fixture.turnTaker())
+    first.backgroundSync?.stop()
+    try second.commit(generation: 1)
+    let older = try Pinned(second)
+    try first.write(generations: 2...2, .published)
+    first.close()
+    let newer = try Pinned(second)
+    try second.beginWrite().abort()
+    #expect(try second.generation == 2)
+    for generation in 3...6 as ClosedRange<UInt8> { try second.commit(generation: generation) }
+    #expect(try older.generation == 1 && newer.generation == 2)
+  }
+
+  @Test(arguments: [false, true]) func aSyncMakesAKilledWritersCommitsDurable(opensLater: Bool) throws {
+    let fixture = try SharedFixture()
+    let (first, early) = (try fixture.turnTaker(crashes: true), opensLater ? nil : try fixture.turnTaker())
+    first.backgroundSync?.stop()
+    try first.write(generations: 1...1, .published)
+    first.close()
+    let second = try early ?? fixture.turnTaker()
+    try second.sync()
+    #expect(try second.generation == 1 && second.turns?.store.syncs.load(ordering: .relaxed) == 1)
   }
 
   @Test func syncFailsIfAnotherWriterOfTheFileHasUnsyncedCommitsAndAFailedFdatasync() throws {

@@ -21,7 +21,7 @@ struct VisibilityTests {
   }
 
   @Test func anUpdateOfAWriterKilledBeforeItsSyncIsNeverVisible() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     writer.close()
     #expect(try reader.generation == 1)
     try fixture.turnTaker().write { _ in }
@@ -29,7 +29,7 @@ struct VisibilityTests {
   }
 
   @Test func anUpdateSyncedJustBeforeItsWriterDiesBecomesVisibleWhenTheNextWriterBegins() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     _ = try writer.checkpointer.write(try #require(try writer.begin())) { false }
     writer.close()
     let (old, next) = (try Pinned(reader), try fixture.turnTaker())
@@ -41,16 +41,16 @@ struct VisibilityTests {
 
   @Test func aDurableUpdateIsHiddenFromOtherHandlesUntilItHasBeenSynced() throws {
     try writer.write(generations: 2...2)
-    try writer.write(generations: 3...8, syncs: true)
+    try writer.write(generations: 3...8, .durable)
     #expect(try reader.generation == 2)
     try writer.sync()
     #expect(try reader.generation == 8)
   }
 
   @Test func readerProcessesDoNotSeeADurableUpdateWhenACheckpointBegunBeforeItFinishes() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     let work = try #require(try writer.begin())
-    try writer.write(generations: 3...4, syncs: true)
+    try writer.write(generations: 3...4, .durable)
     try writer.write(.durable) { try $0.put(try $0.openTree("long"), [1], [UInt8](repeating: 1, count: 2_100_000)) }
     try writer.finish(work)
     let memory = try #require(reader.readers.participant).memory
@@ -60,7 +60,7 @@ struct VisibilityTests {
   }
 
   @Test func aPublishedUpdateStaysHiddenUntilTheDurableOneBeforeItHasBeenSynced() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     let work = try #require(try writer.begin())
     try writer.write(generations: 3...3)
     #expect(try reader.generation == 1)
@@ -74,17 +74,17 @@ struct VisibilityTests {
     try writer.write(generations: 1...1)
     let readers = [writer] + (isShared ? [try fixture.reader()] : [])
     // These would reuse the pages of the first generation, which no checkpoint holds.
-    try writer.write(generations: 2...9, syncs: true)
+    try writer.write(generations: 2...9, .durable)
     #expect(try readers.allSatisfy { try $0.generation == 1 } && writer.check().problems.isEmpty)
     try writer.sync()
     #expect(try readers.allSatisfy { try $0.generation == 9 })
   }
 
   @Test func aPublishedUpdateBetweenTwoDurableOnesIsVisibleWhenItReturns() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     let work = try #require(try writer.begin())
     let commit = try writer.write(.published) { _ = try $0.openTree("new") }
-    try writer.write(generations: 3...3, syncs: true)
+    try writer.write(generations: 3...3, .durable)
     try writer.finish(work)
     #expect(reader.tree(named: "new") == nil)
     try writer.complete(commit)
@@ -98,7 +98,7 @@ struct VisibilityTests {
   }
 
   @Test func anUpdateWhoseSyncHitAFullDiskIsVisibleToReadersOnlyAfterASuccessfulRetry() throws {
-    try writer.write(generations: 2...2, syncs: true)
+    try writer.write(generations: 2...2, .durable)
     let work = try #require(try writer.begin())
     writer.withWriter { writer.abandon(work, after: .noSpace(bytes: 512), &$0) }
     #expect(try reader.generation == 1)

@@ -93,8 +93,10 @@ package final class SimulatedPageStore: PageStore, @unchecked Sendable {
 
   package func write(_ runs: [PageRun]) throws(DatabaseError) {
     var end: UInt64 = 0
-    for run in runs {
-      if run.offset < end { violations.append("runs out of order at \(run.offset)") }
+    for (i, run) in runs.enumerated() {
+      // An unsynced meta page follows the pages of its commit.
+      let isMeta = i == runs.count - 1 && run.bytes.starts(with: "NEEDLETL".utf8)
+      if run.offset < end, !isMeta { violations.append("runs out of order at \(run.offset)") }
       end = run.offset + UInt64(run.bytes.count)
       guard end <= size else {
         violations.append("write of \(run.bytes.count) bytes at \(run.offset), beyond the end \(size)")

@@ -9,12 +9,12 @@
 
 /// Under the writer lock.
 struct UnsyncedState {
-  /// The newest commit that has returned, or will return, without a sync.
+  /// This writer's newest commit without a sync.
   var transaction: UInt64 = 0
   /// The page that the next commit writes.
   var slot = 0
   /// The pages of a recovered commit that its checkpoint lacks, until `settle` has saved them.
-  var recovered = Bitmap()
+  var recovered: Bitmap?
 }
 
 extension Database {
@@ -35,7 +35,7 @@ extension Database {
       checkpoint: writer.checkpoints.number, transaction: batch.transaction, pages: UInt64(space.pages),
       storeID: storeID)
     (meta.firstWide, meta.words) = (space.layout.firstWide, batch.words)
-    meta.trees = Array(zip(batch.catalog.names, batch.catalog.roots))
+    meta.trees = batch.catalog.roots.indices.map { (batch.catalog.names[$0], batch.catalog.roots[$0]) }
     try meta.withPage(at: unsyncedMetaOffset(writer.unsynced.slot), pageSize: geometry.pageSize) {
       (page) throws(DatabaseError) in
       sealed.runs.append(page)
@@ -46,9 +46,9 @@ extension Database {
   /// Writes the pages of a recovered commit again, before its checkpoint. A write error that no living process has seen
   /// leaves a page in the cache as if it were on the disk.
   func rewriteRecoveredPages() throws(DatabaseError) {
-    let pages = withWriter { $0.unsynced.recovered }
+    guard let pages = withWriter({ $0.unsynced.recovered }), !mutant(.recoveredPagesNotRewritten) else { return }
     var end = 0
-    while let first = pages.first(from: end), !mutant(.recoveredPagesNotRewritten) {
+    while let first = pages.first(from: end) {
       end = first + pages.runLength(from: first, limit: (1 << 20) / geometry.pageSize)
       let offset = offset(of: PageID(first))
       let copy = Array(UnsafeRawBufferPointer(start: store.base + Int(offset), count: (end - first) * geometry.pageSize))
@@ -70,11 +70,5 @@ extension Database {
 
   private func unsyncedMetaOffset(_ slot: Int) -> Int {
     FileLayout.unsyncedMetaOffset(slot: slot, pageSize: geometry.pageSize)
-  }
-}
-
-extension UnsyncedState {
-  init(_ opened: Database.Recovered) {
-    self.init(transaction: opened.meta.transaction, recovered: opened.unsynced?.added ?? Bitmap())
   }
 }

@@ -18,7 +18,7 @@ extension Database {
   /// Makes all published updates durable and closes the file.
   ///
   /// Releasing the last reference has the same effect, and a second call does nothing. A normal process exit also makes
-  /// the published updates durable; termination by a signal does not.
+  /// the published updates durable. After a signal they are in the file too, but not yet safe from a power failure.
   ///
   /// Open snapshots stay valid and keep the file locked until they end. All other calls throw `closed` afterwards. If
   /// the final sync fails, the error goes to `DatabaseOptions.closeFailed`. Call `sync` first to have it thrown.
@@ -56,7 +56,7 @@ extension Database {
   }
 
   /// Runs a final checkpoint, and marks a clean close. Under all locks, so that nothing is published meanwhile. An
-  /// error means that the last updates are lost.
+  /// error means that the last updates may be lost.
   func save() -> DatabaseError? {
     if let error = savePublished() { return error }
     if writer.unsettled == nil, let turns { markClose(turns) }

@@ -45,7 +45,7 @@ enum OpenDatabases {
 }
 
 extension Database {
-  /// Runs the final checkpoint at process exit. An error means that the last updates are lost. The waits for the locks
+  /// Runs the final checkpoint at process exit. An error means that the last updates may be lost. The waits for the locks
   /// are bounded, because other threads keep running and may be waiting for the exiting thread.
   func saveAtExit() -> DatabaseError? {
     guard home.isHere else { return nil }

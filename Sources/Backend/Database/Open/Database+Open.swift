@@ -1,4 +1,4 @@
-// Opening a database: lock and map the file (`openFile`), find its last checkpoint (`init`), and `start`.
+// Opening a database: lock and map the file (`openFile`), find its last commit (`init`), and `start`.
 
 extension Database {
   /// Opens the database file at `path`. By default, a missing file is created.

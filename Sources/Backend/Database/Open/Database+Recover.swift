@@ -59,7 +59,7 @@ extension Database {
     readers.participant?.admitOthers()
     do throws(DatabaseError) { try confirm(found.meta, slot: found.slot) } catch {
       if case .noSpace = error { throw error }
-      withWriter { failSync(error, &$0) }
+      withWriter { $0.fail(error) }
       throw error
     }
     let exported = readers.participant?.memory.exported.transaction ?? 0
@@ -68,7 +68,7 @@ extension Database {
     if !mutant(.transactionsUsedAgain) { try beginTransactions(at: continuesRange ? last + 1 : nextRange) }
     withWriter { writer in
       if let participant = readers.participant { beginExporting(participant, &writer) }
-      (writer.unsettled, writer.unsynced.recovered) = (nil, Bitmap())
+      (writer.unsettled, writer.unsynced.recovered) = (nil, nil)
     }
   }
 

@@ -1,4 +1,4 @@
-// A process that is killed keeps the updates that `syncInterval` has synced, and loses them without the option.
+// A process that is killed keeps its published updates, whether or not `syncInterval` has synced them.
 
 import Foundation
 import NeedletailBackend
@@ -13,14 +13,14 @@ func publishAndDie(_ path: String, interval_ms: Int?) throws {
   try database.set("published")
   let deadline = Date() + 60
   while interval_ms != nil, database.statistics.checkpoints == checkpoints, Date() < deadline { usleep(1_000) }
+  guard interval_ms == nil || database.statistics.checkpoints > checkpoints else { return }
   withExtendedLifetime(database) { _ = raise(SIGKILL) }
 }
 
 func killedAfterSyncInterval(_ folder: String, _ checks: Checks) throws {
-  for (interval, survivors) in [("20", UInt64(2)), ("none", 1)] {
+  for interval in ["20", "none"] {
     let program = try runAgain("--die", "\(folder)/\(interval)", interval)
     checks.equal(program.terminationStatus, SIGKILL, "signal of a program with the interval \(interval)")
-    checks.equal(
-      try count(at: "\(folder)/\(interval)"), survivors, "entries after a kill with the interval \(interval)")
+    checks.equal(try count(at: "\(folder)/\(interval)"), 2, "entries after a kill with the interval \(interval)")
   }
 }
