@@ -57,11 +57,12 @@ struct ReadAhead {
     leaves.use(1)
   }
 
-  /// Called before the scan enters the leaf at which `walk` begins.
-  mutating func willEnterLeaf(_ walk: consuming LeafWalk, _ source: PageSource) {
+  /// Called before the scan enters the leaf at which `walk` begins. `rest`: see `RequestedScan`.
+  mutating func willEnterLeaf(_ walk: consuming LeafWalk, rest: inout Int32, _ source: PageSource) {
     follow(walk.direction)
+    if rest <= 0, leaves.ahead == 0 { rest = .max }
     let (id, wanted) = (walk.leafID, leaves.wanted(within: source.scanWindows))
-    if wanted > 0 {
+    if wanted > 0, rest > 0 {
       var requests = PageRequests(source, mayReadRegions: leaves.allowsRegions)
       var left = walk.skip(leaves.ahead, &requests) ? wanted : 0
       // The branches go first, because the next requests will have to wait for them. In a streak they arrive with their
@@ -69,12 +70,13 @@ struct ReadAhead {
       if left > 0, !leaves.allowsRegions || source.meter?.isInStreak == false {
         walk.requestBranches(within: 2 * wanted, &requests)
       }
-      while left > 0 {
+      while left > 0, rest > 0 {
         requests.add(walk.leafID)
+        rest &-= Int32(clamping: walk.leafEntries)
         left = left > 1 && walk.skip(1, &requests) ? left - 1 : 0
       }
       requests.finish()
-      leaves.ahead += wanted
+      leaves.ahead += wanted - left
     }
     leaves.use(1)
     if source.probe(id) == .missed { leaves.shrink() }
@@ -82,19 +84,20 @@ struct ReadAhead {
 
   /// Called before the scan reads the overflow value at `index` of `leaf`, which is the scan's leaf of that `number`.
   mutating func willReadValue(
-    _ index: Int, of leaf: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
+    _ index: Int, of leaf: LeafPage, number: Int, _ walk: consuming LeafWalk, rest: inout Int32, _ source: PageSource
   ) {
     follow(walk.direction)
     let here = (leaf: number, entry: direction > 0 ? index : leaf.count - 1 - index)
     guard exchange(&last, with: here) != here, let run = source.run(index, of: leaf) else { return }
     if front <= here {
       if values.ahead > 0 { values.shrink() }
+      if rest <= 0 { rest = .max }
       front = here
     }
     // A window of one value would leave the disk idle while the caller reads it.
     let sizes = source.scanWindows
     let wanted = values.wanted(within: min(max(sizes.lowerBound, 2 * run.pages), sizes.upperBound)...sizes.upperBound)
-    if wanted > 0 { requestValues(wanted, from: leaf, number: number, walk, source) }
+    if wanted > 0 { requestValues(wanted, from: leaf, number: number, walk, rest: &rest, source) }
     values.use(min(run.pages, source.windowPages))
     if run.pages > source.windowPages { return source.probeOrRequest(run: run.first, pages: run.pages) }
     guard source.probe(run.first) == .missed else { return }
@@ -104,7 +107,8 @@ struct ReadAhead {
   }
 
   private mutating func requestValues(
-    _ pages: Int, from current: LeafPage, number: Int, _ walk: consuming LeafWalk, _ source: PageSource
+    _ pages: Int, from current: LeafPage, number: Int, _ walk: consuming LeafWalk, rest: inout Int32,
+    _ source: PageSource
   ) {
     var requests = PageRequests(source, mayReadRegions: values.allowsRegions)
     defer { requests.finish() }
@@ -117,12 +121,12 @@ struct ReadAhead {
       else { return }
       walked = front.leaf
       while front.entry < leaf.count {
-        guard values.ahead < goal else { return }
+        guard values.ahead < goal, rest > 0 else { return }
         if let run = source.run(direction > 0 ? front.entry : leaf.count - 1 - front.entry, of: leaf) {
           requests.add(run.first, count: min(run.pages, source.windowPages))
           values.ahead += min(run.pages, source.windowPages)
         }
-        front.entry += 1
+        (front.entry, rest) = (front.entry + 1, rest - 1)
       }
       front = (front.leaf + 1, 0)
     }

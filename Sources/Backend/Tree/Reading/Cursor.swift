@@ -16,8 +16,7 @@ import Glibc
   /// The root's level, which is the number of branches in `path`.
   private var depth = 0
   private var readAhead = ReadAhead()
-  /// How many of the next leaves and large values need no read-ahead, because `request` has covered them.
-  var requested: (leaves: Int32, values: Int32) = (0, 0)
+  var requested = RequestedScan()
   /// The end of a large value is on another page. Clear this if the caller reads only the start, or copies from there on.
   package var prefetchesValueEnds = true
   private var valueAhead = ValueAhead()
@@ -341,13 +340,15 @@ import Glibc
       requested.leaves -= 1
       return readAhead.skipLeaf(direction)
     }
-    readAhead.willEnterLeaf(LeafWalk(tree.source, path: path, depth: depth, direction: direction), tree.source)
+    readAhead.willEnterLeaf(
+      LeafWalk(tree.source, path: path, depth: depth, direction: direction), rest: &requested.rest.leaves, tree.source)
   }
 
   @inline(never) private mutating func requestValues() {
     guard requested.values == 0 else { return requested.values -= 1 }
     let walk = LeafWalk(tree.source, path: path, depth: depth, direction: scanDirection)
-    readAhead.willReadValue(position.index, of: leaf, number: leavesScanned, walk, tree.source)
+    readAhead.willReadValue(
+      position.index, of: leaf, number: leavesScanned, walk, rest: &requested.rest.values, tree.source)
   }
 }
 
