@@ -49,28 +49,32 @@ struct EntriesTests {
         for key in ordered where deleted.contains(key) { try update.delete(key, in: update.tree(name)) }
       }
     }
-    func expected(_ reversed: Bool, where isIncluded: ([UInt8]) -> Bool) -> [[UInt8]] {
+    func expected(_ reversed: Bool, _ limit: Int, where isIncluded: ([UInt8]) -> Bool) -> [[UInt8]] {
       let entries = ordered.filter { isIncluded($0) && !deleted.contains($0) }.map { $0 + (model[$0] ?? []) }
-      return reversed ? entries.reversed() : entries
+      return Array((reversed ? entries.reversed() : entries).prefix(limit))
     }
     try database.read { snapshot in
       for name in Self.names {
         let all = try snapshot.tree(name).entries().all()
-        #expect(all == expected(false) { _ in true }, "seed \(seed)")
+        #expect(all == expected(false, .max) { _ in true }, "seed \(seed)")
       }
       for _ in 0..<120 {
         let (tree, reversed) = (try snapshot.tree(random.pick(Self.names)), random.chance(50))
         let from = random.chance(10) ? [] : bound(near: keys, &random)
         let to = random.chance(15) ? nil : random.chance(5) ? [] : bound(near: keys, &random)
+        let limit = random.pick([.max, .max, .max, .max - 1, random.below(3), random.below(100)])
+        if random.chance(10) { tree.slice.view.source.assumeMisses() }
         let (range, prefixed) = (
-          try tree.entries(from: from, to: to, reversed: reversed).all(),
-          try tree.entries(withPrefix: from, reversed: reversed).all()
+          try tree.entries(from: from, to: to, reversed: reversed, limit: limit).all(),
+          try tree.entries(withPrefix: from, reversed: reversed, limit: limit).all()
         )
         let isRight =
           range
-          == expected(reversed) { !$0.lexicographicallyPrecedes(from) && to.map($0.lexicographicallyPrecedes) != false }
-          && prefixed == expected(reversed) { $0.starts(with: from) }
-        try #require(isRight, "seed \(seed), from \(from), to \(to ?? []), reversed \(reversed)")
+          == expected(reversed, limit) {
+            !$0.lexicographicallyPrecedes(from) && to.map($0.lexicographicallyPrecedes) != false
+          }
+          && prefixed == expected(reversed, limit) { $0.starts(with: from) }
+        try #require(isRight, "seed \(seed), from \(from), to \(to ?? []), reversed \(reversed), limit \(limit)")
       }
     }
   }
@@ -84,6 +88,17 @@ struct EntriesTests {
         + tree.entries(from: "a", to: "z", reversed: reversed).all()
     }
     #expect(found.isEmpty)
+  }
+
+  @Test(arguments: [-1, .min]) func aNegativeLimitIsAnError(limit: Int) throws {
+    let database = try open()
+    try database.update(.published) { _ = try $0.tree("t") }
+    try database.read { snapshot in
+      #expect(throws: DatabaseError.invalidLimit(limit)) { try snapshot.tree("t").entries(limit: limit).all() }
+      #expect(throws: DatabaseError.invalidLimit(limit)) {
+        try snapshot.tree("t").entries(from: "a", to: "", limit: limit).all()
+      }
+    }
   }
 
   @Test(arguments: [false, true]) func aScanReadsNoValueBeyondItsRange(reversed: Bool) throws {
@@ -125,6 +140,54 @@ extension ColdReadTests {
     let begun = tree.source.requests
     let values = try (0..<60).compactMap { _ in try scan.next().map { [UInt8]($0.value) } }
     return (values, before, tree.source.requests - begun)
+  }
+
+  /// The long name is that of a packed tree. A leaf has two or three of the small values, and a large one takes two pages.
+  @Test(arguments: ["t", String(repeating: "p", count: 40)], [1_200, 6_000])
+  func entriesWithALimitRequestExactlyTheirPages(name: String, size: Int) throws {
+    let file = try ColdFile(count: 1_000, size: size)
+    try file.with { database in
+      try database.update(.durable) { update in
+        for i in file.picks(file.count) { try update.put(file.key(i), file.value(i), in: update.tree(name)) }
+      }
+    }
+    // The prefix selects the keys 500 to 599.
+    let prefix = Array(file.key(500).dropLast(2))
+    for (reversed, isPrefix) in [(false, false), (false, true), (true, false), (true, true)] {
+      try file.with { database in
+        try database.read { snapshot in
+          let tree = try snapshot.tree(name)
+          let source = tree.slice.view.source
+          source.assumeMisses()
+          let (earlier, start) = (source.requests, ThreadReads())
+          let entries =
+            isPrefix
+            ? try tree.entries(withPrefix: prefix, reversed: reversed, limit: 60)
+            : try tree.entries(
+              from: file.key(reversed ? 0 : 500), to: reversed ? file.key(600) : nil, reversed: reversed, limit: 60)
+          let begun = source.requests
+          let found = try entries.all()
+          #expect(found == (0..<60).map { reversed ? 599 - $0 : 500 + $0 }.map { file.key($0) + file.value($0) })
+          #expect(begun > earlier && source.requests <= begun + 1)
+          #expect(ThreadReads().bytes - start.bytes <= (size == 1_200 ? 35 : 125) * 4_096)
+        }
+      }
+    }
+  }
+
+  /// Each scan has 1,500 pages, which is more than one request may have.
+  @Test(arguments: [(count: 12_000, size: 1_200, limit: 4_500), (2_000, 6_000, 750)], [false, true])
+  func theReadAheadEndsAtALargeLimit(shape: (count: Int, size: Int, limit: Int), reversed: Bool) throws {
+    let file = try ColdFile(count: shape.count, size: shape.size)
+    let bytes = try file.with { database in
+      try database.read { snapshot in
+        let tree = try snapshot.tree("t")
+        tree.slice.view.source.assumeMisses()
+        let found = try tree.entries(reversed: reversed, limit: shape.limit).all()
+        #expect(found.count == shape.limit)
+      }
+    }
+    #expect(bytes <= 1_550 * 4_096)
   }
 
   @Test(arguments: [false, true]) func aScanThatKnowsItsLimitRequestsItsLeavesAtOnce(reversed: Bool) throws {

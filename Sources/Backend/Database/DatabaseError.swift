@@ -78,6 +78,8 @@
   case keyLength(Int, maximum: Int)
   /// The value is too long. The entry is unchanged, and the update can continue.
   case valueLength(Int, maximum: Int)
+  /// A scan's limit is negative.
+  case invalidLimit(Int)
   /// An appended key is not greater than the last key of its tree.
   case unsorted
   /// The number of readers has reached `DatabaseOptions.readersMax`.
@@ -149,6 +151,7 @@ extension DatabaseError: CustomStringConvertible {
       "the database rejects writes until it is reopened, because a write or sync failed: \(cause)"
     case .keyLength(let length, let maximum): "invalid key length \(length): expected 1 to \(maximum) bytes"
     case .valueLength(let length, let maximum): "invalid value length \(length): expected at most \(maximum) bytes"
+    case .invalidLimit(let limit): "invalid limit \(limit): expected 0 or more entries"
     case .unsorted: "cannot append a key that is not greater than the tree's last key: sort the input, or use `put`"
     case .readersFull(SharedMemory.slotsMax):
       "too many readers: a shared file admits \(SharedMemory.blocks) reader processes with "

@@ -9,12 +9,15 @@
 ///
 /// A scan copies no value, and allocates nothing for an entry. It is not a `Sequence`, because a step can throw and the
 /// entries must not outlive their snapshot.
+///
+/// Pass a `limit` if you know how many entries you will read. The scan ends after that many, and requests the pages that
+/// are not cached at once instead of reading ahead beyond its end. A negative limit throws `invalidLimit`.
 public struct Entries: ~Copyable, ~Escapable {
   fileprivate var scan: BoundedScan
 
   @_lifetime(copy tree) @inline(__always)
-  fileprivate init(_ tree: Tree, reversed: Bool) {
-    scan = BoundedScan(tree.slice, reversed: reversed, keyPool: tree.keyPool)
+  fileprivate init(_ tree: Tree, reversed: Bool, limit: Int) {
+    scan = BoundedScan(tree.slice, reversed: reversed, limit: limit, keyPool: tree.keyPool)
   }
 
   /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
@@ -36,14 +39,17 @@ public struct Entries: ~Copyable, ~Escapable {
 extension Tree {
   /// Returns all entries. O(log n). Throws `corrupt`.
   @_disfavoredOverload @_lifetime(copy self)
-  public func entries(reversed: Bool = false) throws(DatabaseError) -> Entries {
-    try entries(withPrefix: RawSpan(), reversed: reversed)
+  public func entries(reversed: Bool = false, limit: Int = .max) throws(DatabaseError) -> Entries {
+    try entries(withPrefix: RawSpan(), reversed: reversed, limit: limit)
   }
 
   /// Returns the entries whose keys begin with `prefix`. An empty prefix selects all. O(log n). Throws `corrupt`.
   @_lifetime(copy self)
-  public func entries(withPrefix prefix: RawSpan, reversed: Bool = false) throws(DatabaseError) -> Entries {
-    var entries = Entries(self, reversed: reversed)
+  public func entries(withPrefix prefix: RawSpan, reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    guard limit >= 0 else { throw .invalidLimit(limit) }
+    var entries = Entries(self, reversed: reversed, limit: limit)
     try entries.scan.begin(prefix: prefix.withUnsafeBytes { $0 })
     return entries
   }
@@ -53,8 +59,11 @@ extension Tree {
   /// With an empty `from`, the range begins at the first key. If `to` is nil, it includes the last key. A reversed scan
   /// has the same entries, and so begins below `to`.
   @_lifetime(copy self)
-  public func entries(from: RawSpan, to: RawSpan?, reversed: Bool = false) throws(DatabaseError) -> Entries {
-    var entries = Entries(self, reversed: reversed)
+  public func entries(from: RawSpan, to: RawSpan?, reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    guard limit >= 0 else { throw .invalidLimit(limit) }
+    var entries = Entries(self, reversed: reversed, limit: limit)
     try entries.scan.begin(from: from.withUnsafeBytes { $0 }, to: to?.withUnsafeBytes { $0 })
     return entries
   }

@@ -42,28 +42,36 @@ extension Tree {
 
   /// Returns the entries whose keys begin with the UTF-8 bytes of `prefix`.
   @_disfavoredOverload @_lifetime(copy self)
-  public func entries(withPrefix prefix: String, reversed: Bool = false) throws(DatabaseError) -> Entries {
-    try entries(withPrefix: prefix.utf8.span.bytes, reversed: reversed)
+  public func entries(withPrefix prefix: String, reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    try entries(withPrefix: prefix.utf8.span.bytes, reversed: reversed, limit: limit)
   }
 
   /// Returns the entries whose keys begin with `prefix`.
   @_disfavoredOverload @_lifetime(copy self)
-  public func entries(withPrefix prefix: [UInt8], reversed: Bool = false) throws(DatabaseError) -> Entries {
-    try entries(withPrefix: prefix.span.bytes, reversed: reversed)
+  public func entries(withPrefix prefix: [UInt8], reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    try entries(withPrefix: prefix.span.bytes, reversed: reversed, limit: limit)
   }
 
   /// Returns the entries with keys from `from` (inclusive) to `to` (exclusive, or nil for no bound), as UTF-8 bytes.
   @_disfavoredOverload @_lifetime(copy self)
-  public func entries(from: String, to: String?, reversed: Bool = false) throws(DatabaseError) -> Entries {
-    guard let to else { return try entries(from: from.utf8.span.bytes, to: nil, reversed: reversed) }
-    return try entries(from: from.utf8.span.bytes, to: to.utf8.span.bytes, reversed: reversed)
+  public func entries(from: String, to: String?, reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    guard let to else { return try entries(from: from.utf8.span.bytes, to: nil, reversed: reversed, limit: limit) }
+    return try entries(from: from.utf8.span.bytes, to: to.utf8.span.bytes, reversed: reversed, limit: limit)
   }
 
   /// Returns the entries with keys from `from` (inclusive) to `to` (exclusive, or nil for no bound).
   @_disfavoredOverload @_lifetime(copy self)
-  public func entries(from: [UInt8], to: [UInt8]?, reversed: Bool = false) throws(DatabaseError) -> Entries {
-    guard let to else { return try entries(from: from.span.bytes, to: nil, reversed: reversed) }
-    return try entries(from: from.span.bytes, to: to.span.bytes, reversed: reversed)
+  public func entries(from: [UInt8], to: [UInt8]?, reversed: Bool = false, limit: Int = .max) throws(DatabaseError)
+    -> Entries
+  {
+    guard let to else { return try entries(from: from.span.bytes, to: nil, reversed: reversed, limit: limit) }
+    return try entries(from: from.span.bytes, to: to.span.bytes, reversed: reversed, limit: limit)
   }
 }
 

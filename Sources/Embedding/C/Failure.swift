@@ -54,7 +54,7 @@ struct Failure: Error {
       // Callers take ENOTSUP for a file that cannot be shared, and ENOENT for one that a writer has yet to create.
       let reported = code == ENOTSUP || code == ENOENT ? EIO : code
       self.init(code == ENOSPC || code == EDQUOT ? NT_NO_SPACE : NT_IO, error, reported)
-    case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval:
+    case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval, .invalidLimit:
       self.init(NT_INVALID, error.description)
     case .inUse, .oldFileInUse: self.init(NT_BUSY, error.description)
     case .insideUpdate: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")

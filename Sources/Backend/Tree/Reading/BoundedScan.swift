@@ -10,6 +10,8 @@ package struct BoundedScan: ~Copyable {
   private var end = KeyBuffer()
   /// How many of the next entries are known to be in the range. It is 0 before the first, which needs no step.
   private var known = 0
+  /// How many entries the scan's limit allows after those. It begins as `.max` if there is no limit.
+  private var allowed = Int.max
   /// Whether entries after those may be in the range too.
   private var mayContinue = false
   /// The cursor is on an entry that `next` has yet to return.
@@ -24,9 +26,9 @@ package struct BoundedScan: ~Copyable {
   }
 
   /// For a scan whose keys become views.
-  @inline(__always) init(_ tree: TreeSlice, reversed: Bool, keyPool: KeyPool) {
+  @inline(__always) init(_ tree: TreeSlice, reversed: Bool, limit: Int, keyPool: KeyPool) {
     cursor = EntryCursor(tree.view, packedID: tree.packedID, isPacked: tree.packedID != 0, keyPool: keyPool)
-    direction = reversed ? -1 : 1
+    (direction, allowed) = (reversed ? -1 : 1, limit)
   }
 
   /// Selects the keys from `lower` (inclusive) to `upper` (exclusive, or nil for no bound).
@@ -34,6 +36,7 @@ package struct BoundedScan: ~Copyable {
     throws(DatabaseError)
   {
     guard upper?.isEmpty != true else { return }
+    if allowed < .max { expect(from: lower, to: upper, limit: allowed) }
     try setEnd(direction > 0 ? upper ?? noKey : lower)
     if direction > 0 {
       _ = try cursor.seek(lower)
@@ -46,13 +49,13 @@ package struct BoundedScan: ~Copyable {
 
   /// Selects the keys that begin with `prefix`.
   @inline(__always) mutating func begin(prefix: UnsafeRawBufferPointer) throws(DatabaseError) {
-    guard direction > 0 else { return try beginDownwards(prefix: prefix) }
+    guard direction > 0, allowed == .max || !cursor.isCold else { return try beginRange(ofPrefix: prefix) }
     try setEnd(prefix)
     end.moveBeyondPrefix()
     _ = try cursor.seek(prefix)
   }
 
-  private mutating func beginDownwards(prefix: UnsafeRawBufferPointer) throws(DatabaseError) {
+  private mutating func beginRange(ofPrefix prefix: UnsafeRawBufferPointer) throws(DatabaseError) {
     try Allocation.checkRoom(forArrayOf: prefix.count)
     var upper = KeyBuffer()
     upper.append(prefix)
@@ -73,10 +76,8 @@ package struct BoundedScan: ~Copyable {
   /// Call it before `begin` if the scan is going to run to its end or to `limit`. A cold reader then requests all of its
   /// pages at once.
   package mutating func expect(from lower: UnsafeRawBufferPointer, to upper: UnsafeRawBufferPointer?, limit: Int) {
-    guard cursor.cursor.isCold, !cursor.isPacked, readsValues else { return }
-    // The requests for an inverted range would never meet its end.
-    if let upper, compareKeys(lower, upper) >= 0 { return }
-    cursor.cursor.request(ScanExtent(lower: lower, upper: upper, descends: direction < 0, entriesMax: limit))
+    guard cursor.isCold else { return }
+    cursor.request(from: lower, to: upper, descends: direction < 0, limit: limit, readsValues: readsValues)
   }
 
   /// The key is in the cursor's own buffer, and stays there until the next call.
@@ -90,7 +91,13 @@ package struct BoundedScan: ~Copyable {
     guard known > 0 || mayContinue else { return nil }
     let isOnEntry =
       exchange(&isBeforeFirst, with: false) ? cursor.isValid : try direction > 0 ? cursor.next() : cursor.previous()
-    if !isOnEntry { (known, mayContinue) = (0, false) } else if known == 0 { try searchForEnd() }
+    if !isOnEntry {
+      (known, mayContinue) = (0, false)
+    } else if known == 0 {
+      try searchForEnd()
+      if known >= allowed { (known, mayContinue) = (allowed, false) }
+      allowed &-= known
+    }
     guard known > 0 else { return nil }
     known -= 1
     return readsValues ? try cursor.entry : (try cursor.key, noKey)
