@@ -54,6 +54,7 @@ static void null_pointers(void) {
   INVALID(nt_cursor_open(NULL, NULL, &cursor));
   INVALID(nt_cursor_open(txn, NULL, NULL));
   INVALID(nt_cursor_get(NULL, NT_FIRST, NULL, NULL));
+  INVALID(nt_cursor_expect(NULL, 1));
   INVALID(nt_cursor_count(NULL, 0, &count));
   INVALID(nt_cursor_skip(NULL, NT_NEXT, 0, NULL, NULL));
   INVALID(nt_cursor_delete(NULL));

@@ -120,6 +120,7 @@ static void cursors_outlive_transactions(void) {
     txn = begin(db, i & 1 ? NT_WRITE : 0);
     GIVES(NT_CLOSED, nt_cursor_get(cursors[i][0], NT_CURRENT, NULL, NULL));
     GIVES(NT_CLOSED, nt_cursor_delete(cursors[i][0]));
+    GIVES(NT_CLOSED, nt_cursor_expect(cursors[i][0], 1));
     nt_cursor_close(cursors[i][0]);
     nt_abort(txn);
   }

@@ -1,5 +1,5 @@
 #include "check.h"
 
-extern const test basic_tests[], argument_tests[], process_tests[], model_tests[], handle_tests[];
+extern const test basic_tests[], scan_tests[], argument_tests[], process_tests[], model_tests[], handle_tests[];
 
-const test *const test_lists[] = {basic_tests, argument_tests, process_tests, model_tests, handle_tests, NULL};
+const test *const test_lists[] = {basic_tests, scan_tests, argument_tests, process_tests, model_tests, handle_tests, NULL};

@@ -63,6 +63,16 @@ import NeedletailBackend
   }
 }
 
+@c @implementation public func nt_cursor_expect(_ cursor: OpaquePointer?, _ count: Int) -> Int32 {
+  status { () throws(Failure) in
+    guard let cursor = CursorPointer(cursor) else { throw .null }
+    _ = try cursor.checkedTransaction()
+    // A size_t above Int.max arrives as a negative number.
+    cursor.expect(count < 0 ? .max : count)
+    return NT_OK
+  }
+}
+
 @c @implementation public func nt_cursor_skip(
   _ cursor: OpaquePointer?, _ op: Int32, _ prefixSize: Int, _ key: UnsafeMutablePointer<nt_bytes>?,
   _ value: UnsafeMutablePointer<nt_bytes>?

@@ -13,17 +13,28 @@ struct CursorHandle: ~Copyable {
     case new, beforeFirst, atKey, afterLast
   }
 
+  /// A cold scan whose length `nt_cursor_expect` has stated.
+  enum Scan {
+    case absent
+    /// The next move begins it.
+    case expected
+    /// Its pages have been requested. It lasts while the cursor steps in this direction.
+    case forwards, backwards
+  }
+
   let home: HomeProcess.Mark
   /// Nil once the transaction has ended.
   var transaction: TransactionPointer?
   var tree: TreePointer
   var entries: EntryCursor
-  /// The transaction's `edits` when `entries` was last positioned. If it differs or is nil, `entries` is stale and the
-  /// cursor must seek again.
-  var edits: UInt64?
+  /// The transaction's `edits` when `entries` was last positioned. If it differs or is `.max`, `entries` is stale and the
+  /// cursor must seek again. An optional would slow every step of a write transaction.
+  var edits = UInt64.max
   var position = Position.new
   /// The cursor is on an entry in an open read transaction, so a step needs no further checks.
   var canStep = false
+  var scan = Scan.absent
+  var expectedCount = 0
   /// The current key while `position` is `atKey`. It lies in `keyCopy` in a write transaction, and otherwise in the
   /// engine's cursor.
   var key = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -72,6 +83,7 @@ extension CursorPointer {
       return destroy()
     }
     pointee.entries.trim()
+    endScan()
     transaction.pointee.spareCursor = self
   }
 
@@ -96,6 +108,41 @@ extension CursorPointer {
     return entry
   }
 
+  @inline(__always) func expect(_ count: Int) {
+    endScan()
+    guard count > 0, pointee.entries.isCold else { return }
+    (pointee.scan, pointee.expectedCount, pointee.canStep) = (.expected, count, false)
+  }
+
+  @inline(__always) private func endScan() {
+    guard _slowPath(pointee.scan != .absent) else { return }
+    pointee.scan = .absent
+    pointee.entries.forgetRequest()
+  }
+
+  /// Begins, continues or ends the stated scan before a move.
+  @inline(never) private func followScan(
+    _ operation: Int, target: UnsafeRawBufferPointer, readsValues: Bool, in transaction: TransactionPointer
+  ) throws(Failure) {
+    let descends = operation == NT_PREV || operation == NT_LAST
+    let isStep = operation == NT_NEXT || operation == NT_PREV
+    let scan: CursorHandle.Scan = descends ? .backwards : .forwards
+    guard operation != NT_CURRENT, !isStep || pointee.scan != scan else { return }
+    guard pointee.scan == .expected else { return endScan() }
+    var (lower, upper, count) = (target, UnsafeRawBufferPointer?.none, pointee.expectedCount)
+    if isStep, pointee.position == .atKey {
+      // Upwards, the range includes the current entry.
+      if descends { upper = pointee.key } else { (lower, count) = (pointee.key, Swift.min(count, .max - 1) + 1) }
+    } else if isStep, pointee.position == (descends ? .beforeFirst : .afterLast) {
+      return endScan()
+    } else {
+      // The requests are counted from a fresh seek, which does not continue the leaf's scan.
+      try renew(in: transaction)
+    }
+    pointee.entries.request(from: lower, to: upper, descends: descends, limit: count, readsValues: readsValues)
+    pointee.scan = scan
+  }
+
   /// Performs an operation of `nt_cursor_get`. Returns whether the cursor is on an entry.
   ///
   /// With the length of a `group`, a step skips that group, and must follow `enterGroup`.
@@ -106,14 +153,22 @@ extension CursorPointer {
     let isStale = pointee.edits != transaction.pointee.edits
     pointee.canStep = false
     if _slowPath(isStale) { try renew(in: transaction) }
+    if _slowPath(pointee.scan != .absent) {
+      try followScan(operation, target: target, readsValues: value != nil, in: transaction)
+    }
     do throws(DatabaseError) {
-      pointee.edits = nil
+      pointee.edits = .max
       if operation == NT_CURRENT {
         guard pointee.position == .atKey, try isStale ? seekOwnKey() == .onKey : pointee.entries.isValid else {
           if !isStale { pointee.edits = transaction.pointee.edits }
           return false
         }
         value?.pointee = nt_bytes(try pointee.entries.value)
+        // The next step must not be a fast one, which would not begin the scan.
+        if pointee.scan == .expected {
+          pointee.edits = transaction.pointee.edits
+          return true
+        }
       } else if try move(operation, target: target, group: group, isStale: isStale) {
         try arrive(copiesKey: !transaction.isReading, value: value)
       }
