@@ -37,6 +37,14 @@ bool parse_flag(PyObject *object, bool *flag) {
   return truth >= 0;
 }
 
+bool parse_limit(PyObject *object, Py_ssize_t *limit) {
+  if (!object) return true;
+  /* This clamps a number that does not fit. */
+  *limit = PyNumber_AsSsize_t(object, NULL);
+  if (*limit < 0 && !PyErr_Occurred()) PyErr_SetString(PyExc_ValueError, "limit must not be negative; None means no limit");
+  return *limit >= 0;
+}
+
 bool parse_put_flags(PyObject *const arguments[3], uint32_t *flags) {
   bool dupdata = true, overwrites = true, appends = false;
   if (!parse_flag(arguments[0], &dupdata) || !parse_flag(arguments[1], &overwrites) || !parse_flag(arguments[2], &appends))

@@ -163,18 +163,20 @@ static PyObject *delete_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   return cursor_move(cursor, NT_NEXT, PART_KEY, &entry) ? Py_NewRef(Py_True) : NULL;
 }
 
-/* The arguments are keys and values, whose defaults are in parts. */
+/* The arguments are keys, values and limit. The defaults of the first two are in parts. */
 static PyObject *iterate(Cursor *cursor, int operation, Part parts, PyObject *const *argument) {
   bool with_keys = parts & PART_KEY, with_values = parts & PART_VALUE;
-  if (!parse_flag(argument[0], &with_keys) || !parse_flag(argument[1], &with_values)) return NULL;
+  Py_ssize_t limit = NO_LIMIT;
+  if (!parse_flag(argument[0], &with_keys) || !parse_flag(argument[1], &with_values) || !parse_limit(argument[2], &limit))
+    return NULL;
   parts = !with_values ? PART_KEY : with_keys ? PART_ITEM : PART_VALUE;
   bool stays_in_key = operation == NEXT_DUP || operation == PREV_DUP;
-  return (stays_in_key ? iterator_from_position : iterator_new)(cursor, step_for(cursor, operation), parts);
+  return (stays_in_key ? iterator_from_position : iterator_new)(cursor, step_for(cursor, operation), parts, limit);
 }
 
 #define ITERATOR_METHOD(name, operation, parts)                                                                        \
   static PyObject *name##_method(Cursor *cursor, FASTCALL_PARAMETERS) {                                                \
-    PARSE(argument, #name, 0, {"keys", "values"});                                                                     \
+    PARSE(argument, #name, 0, {"keys", "values", "limit"});                                                            \
     return iterate(cursor, operation, parts, argument);                                                                \
   }
 
@@ -191,10 +193,10 @@ static PyObject *iter_from_method(Cursor *cursor, FASTCALL_PARAMETERS) {
   bool is_reverse = false;
   OWNED found = parse_flag(argument[1], &is_reverse) ? seek(cursor, argument[0], false) : NULL;
   if (!found) return NULL;
-  return is_reverse ? iterator_new(cursor, NT_PREV, PART_ITEM) : iterator_from_position(cursor, NT_NEXT, PART_ITEM);
+  return (is_reverse ? iterator_new : iterator_from_position)(cursor, is_reverse ? NT_PREV : NT_NEXT, PART_ITEM, NO_LIMIT);
 }
 
-static PyObject *cursor_iter(Cursor *cursor) { return iterator_new(cursor, NT_NEXT, PART_ITEM); }
+static PyObject *cursor_iter(Cursor *cursor) { return iterator_new(cursor, NT_NEXT, PART_ITEM, NO_LIMIT); }
 
 static void close_if_open(Cursor *cursor) {
   if (cursor->handle && transaction_wait(cursor->txn) && cursor->handle) cursor_free_handle(cursor);
@@ -287,17 +289,24 @@ static PyMethodDef methods[] = {
              "Delete the entry, or with dupdata=True all values of its key, and move to the next. Return False if the "
              "cursor is unpositioned."),
     FASTCALL("iternext", iternext_method,
-             "iternext($self, /, keys=True, values=True)\n--\n\nIterate forwards from the position or the start."),
+             "iternext($self, /, keys=True, values=True, limit=None)\n--\n\n"
+             "Iterate forwards from the position or the start. A limit ends the iteration after that many results, "
+             "and saves disk reads."),
     FASTCALL("iterprev", iterprev_method,
-             "iterprev($self, /, keys=True, values=True)\n--\n\nIterate backwards from the position or the end."),
+             "iterprev($self, /, keys=True, values=True, limit=None)\n--\n\n"
+             "Iterate backwards from the position or the end."),
     FASTCALL("iternext_dup", iternext_dup_method,
-             "iternext_dup($self, /, keys=False, values=True)\n--\n\nIterate forwards over the values of the key."),
+             "iternext_dup($self, /, keys=False, values=True, limit=None)\n--\n\n"
+             "Iterate forwards over the values of the key."),
     FASTCALL("iterprev_dup", iterprev_dup_method,
-             "iterprev_dup($self, /, keys=False, values=True)\n--\n\nIterate backwards over the values of the key."),
+             "iterprev_dup($self, /, keys=False, values=True, limit=None)\n--\n\n"
+             "Iterate backwards over the values of the key."),
     FASTCALL("iternext_nodup", iternext_nodup_method,
-             "iternext_nodup($self, /, keys=True, values=False)\n--\n\nLike iternext(), but visit each key once."),
+             "iternext_nodup($self, /, keys=True, values=False, limit=None)\n--\n\n"
+             "Like iternext(), but visit each key once."),
     FASTCALL("iterprev_nodup", iterprev_nodup_method,
-             "iterprev_nodup($self, /, keys=True, values=False)\n--\n\nLike iterprev(), but visit each key once."),
+             "iterprev_nodup($self, /, keys=True, values=False, limit=None)\n--\n\n"
+             "Like iterprev(), but visit each key once."),
     FASTCALL("_iter_from", iter_from_method, NULL),
     NOARGS("close", close_method, "close($self, /)\n--\n\nClose the cursor."),
     NOARGS("__enter__", return_self, NULL),

@@ -74,7 +74,8 @@ typedef struct {
 
 /* The state of the module. Each interpreter has its own, which is never freed. */
 typedef struct {
-  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *view, *page_count, *local_store, *key_value;
+  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *limited_iterator, *view, *page_count,
+      *local_store, *key_value;
 } Types;
 
 /* One result of nt_open. The environment, its write transaction, and each commit and sync hold a reference. Read
@@ -202,8 +203,8 @@ typedef struct {
 extern unsigned long process_generation;
 /* All environments of the process. */
 extern Link environments;
-extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec, view_spec,
-    page_count_spec;
+extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec,
+    limited_iterator_spec, view_spec, page_count_spec;
 
 /* The types of the interpreter that owns type, which is one of them or a subclass. */
 const Types *types_of(PyTypeObject *type);
@@ -290,6 +291,9 @@ static inline bool parse_arguments(const Signature *signature, FASTCALL_PARAMETE
 
 /* Leaves *flag unchanged if object is NULL. */
 bool parse_flag(PyObject *object, bool *flag);
+enum { NO_LIMIT = -1 };
+/* Leaves *limit unchanged if object is NULL. */
+bool parse_limit(PyObject *object, Py_ssize_t *limit);
 /* Converts dupdata, overwrite and append to the flags of nt_put and NO_DUPDATA. */
 enum { NO_DUPDATA = 1 << 30 };
 bool parse_put_flags(PyObject *const arguments[3], uint32_t *flags);
@@ -535,9 +539,9 @@ COLD bool gap_leave(Cursor *cursor, int *operation);
 /* iterator.c */
 
 /* Starts at an end if the cursor is unpositioned. */
-PyObject *iterator_new(Cursor *cursor, int step, Part parts);
+PyObject *iterator_new(Cursor *cursor, int step, Part parts, Py_ssize_t limit);
 /* Is empty if the cursor is unpositioned. */
-PyObject *iterator_from_position(Cursor *cursor, int step, Part parts);
+PyObject *iterator_from_position(Cursor *cursor, int step, Part parts, Py_ssize_t limit);
 
 /* local.c */
 

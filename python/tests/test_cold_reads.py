@@ -6,6 +6,7 @@ import resource
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import needletail
 import pytest
@@ -75,6 +76,22 @@ before = bytes_read()
 with env.begin() as txn:
     assert all(map(txn.get, keys[:2000]))
 assert bytes_read() - before < 2300 * 4096
+""")
+
+
+@pytest.mark.parametrize("write", [False, True])
+@pytest.mark.parametrize("method", ["iternext", "iterprev"])
+def test_an_iterator_with_a_limit_reads_only_its_pages(cold: Path, method: str, write: bool) -> None:
+    # A leaf has 19 entries.
+    run(cold, f"""
+env.close()
+env = needletail.open(sys.argv[1], warm=False)
+with env.begin(write={write}) as txn:
+    cursor = txn.cursor()
+    assert cursor.set_key(b"00070000")
+    before = bytes_read()
+    assert sum(value == key * 25 for key, value in cursor.{method}(limit=1000)) == 1000
+    assert bytes_read() - before < 60 * 4096, bytes_read() - before
 """)
 
 

@@ -76,6 +76,33 @@ def test_deletes_do_not_read_a_large_value(tmp_path: Path, with_cursor: bool) ->
         assert txn.stat()["entries"] == 0
 
 
+@pytest.mark.parametrize("write", [False, True])
+@pytest.mark.parametrize("dupsort", [False, True])
+@pytest.mark.parametrize("method", ["iternext", "iterprev", "iternext_dup", "iterprev_dup", "iternext_nodup", "iterprev_nodup"])
+def test_a_limit_ends_an_iteration_on_its_last_result(tmp_path: Path, method: str, dupsort: bool, write: bool) -> None:
+    with needletail.open(tmp_path) as env:
+        db = env.open_db(b"db", dupsort=dupsort)
+        with env.begin(db, write=True) as txn:
+            txn.cursor().putmulti((b"%d" % key, b"%d" % value) for key in range(9) for value in range(9))
+        with env.begin(db, write=write) as txn:
+            cursor = txn.cursor()
+            for limit in None, 0, 1, 2, 3, 100, 1 << 70:
+                results = []
+                for arguments in {}, {"limit": limit}:
+                    assert cursor.set_key_dup(b"4", b"4") if dupsort else cursor.set_key(b"4")
+                    iterator = getattr(cursor, method)(True, True, **arguments)
+                    results.append(list(iterator))
+                assert results[1] == results[0][:limit] and not list(iterator)
+                assert limit not in (1, 2, 3) or cursor.item() == results[1][-1]
+
+
+def test_invalid_limits(env: needletail.Environment) -> None:
+    with env.begin() as txn:
+        for limit, error in (-1, ValueError), (-1 << 70, ValueError), (1.0, TypeError), ("1", TypeError):
+            with pytest.raises(error):
+                txn.cursor().iternext(limit=limit)
+
+
 def test_existence_tests_report_a_corrupt_leaf(tmp_path):
     with open_with_corrupt_value(tmp_path, 20) as env:
         with pytest.raises(needletail.CorruptedError):
