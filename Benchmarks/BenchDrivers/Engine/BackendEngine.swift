@@ -123,15 +123,12 @@ struct BackendTransaction: EngineTransaction, ~Copyable, ~Escapable {
   }
 
   func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
-    var cursor = tree.cursor()
+    var entries = try tree.entries(from: key.bytes, to: nil, limit: limit)
     var records = 0
     var sum: UInt64 = 0
-    var found = try cursor.seek(key.bytes)
-    while found {
-      if let entry = try cursor.entry() { sum &+= Record.digest(entry.value) &+ Record.digest(key: entry.key) }
+    while let entry = try entries.next() {
+      sum &+= Record.digest(entry.value) &+ Record.digest(key: entry.key)
       records &+= 1
-      if records == limit { break }
-      found = try cursor.next()
     }
     return (records, sum)
   }

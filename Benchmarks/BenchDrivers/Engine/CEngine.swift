@@ -26,6 +26,8 @@ struct CFunctions: @unchecked Sendable {
   let cursorOpen: @convention(c) (Handle, Handle, Out) -> Int32
   let cursorGet: @convention(c) (Handle, Int32, Bytes, Bytes) -> Int32
   let cursorClose: @convention(c) (Handle) -> Void
+  /// Nil in an older library.
+  let cursorExpect: (@convention(c) (Handle, Int) -> Int32)?
 
   /// Returns the name of the first missing function, or nil.
   static func bind(_ library: UnsafeMutableRawPointer) -> UnsafePointer<CChar>? {
@@ -41,7 +43,8 @@ struct CFunctions: @unchecked Sendable {
       close: find("nt_close"),
       begin: find("nt_begin"), commit: find("nt_commit"), abort: find("nt_abort"), get: find("nt_get"),
       getMany: find("nt_get_many"), put: find("nt_put"), delete: find("nt_delete"), cursorOpen: find("nt_cursor_open"),
-      cursorGet: find("nt_cursor_get"), cursorClose: find("nt_cursor_close"))
+      cursorGet: find("nt_cursor_get"), cursorClose: find("nt_cursor_close"),
+      cursorExpect: dlsym(library, "nt_cursor_expect") == nil ? nil : .some(find("nt_cursor_expect")))
     if missing == nil { loaded = functions }
     return missing
   }
@@ -151,11 +154,14 @@ struct CReader: EngineReader, EngineTransaction {
     }
   }
 
-  /// Calls `body` with each key and value from `start` on, until it returns false.
-  @inline(__always) private func walk(from start: Bytes, _ body: (nt_bytes, nt_bytes) -> Bool) throws {
+  /// Calls `body` with each key and value from `start` on, until it returns false. `length` is a hint.
+  @inline(__always) private func walk(from start: Bytes, length: Int = .max, _ body: (nt_bytes, nt_bytes) -> Bool)
+    throws
+  {
     var cursor: OpaquePointer?
     try c.check(c.cursorOpen(handle, nil, &cursor))
     defer { c.cursorClose(cursor) }
+    if length < .max, let expect = c.cursorExpect { try c.check(expect(cursor, length)) }
     var key = nt_bytes(start)
     var value = nt_bytes()
     var operation = NT_SEEK
@@ -165,7 +171,7 @@ struct CReader: EngineReader, EngineTransaction {
   func scan(from key: Bytes, limit: Int) throws -> (records: Int, sum: UInt64) {
     var records = 0
     var sum: UInt64 = 0
-    try walk(from: key) { key, value in
+    try walk(from: key, length: limit) { key, value in
       sum &+= Record.digest(value.data, value.size) &+ Record.digest(key: key.data, key.size)
       records &+= 1
       return records != limit
