@@ -30,12 +30,14 @@ final class CrashExplorer {
   /// Explores every operation of `store` from here on.
   func watch(_ store: SimulatedPageStore, level: Int = 1, least: UInt64 = 0, legal: @escaping () -> [ModelState]) {
     store.poisonsReleased = true
-    store.observer = { [unowned store] operation in self.explore(store, level: level, operation, legal(), least: least) }
+    store.observer = { [unowned store] operation in self.explore(store, level: level, operation, legal(), least: least)
+    }
   }
 
   /// `least`: the number of the oldest state that a kill may leave.
   func explore(
-    _ store: SimulatedPageStore, level: Int, _ operation: SimulatedPageStore.Operation?, _ legal: [ModelState], least: UInt64 = 0
+    _ store: SimulatedPageStore, level: Int, _ operation: SimulatedPageStore.Operation?, _ legal: [ModelState],
+    least: UInt64 = 0
   ) {
     let all = SimulatedPageStore.Survival.allCases
     let survivals = level == 1 ? all : [all[random.below(all.count)]]
@@ -45,13 +47,17 @@ final class CrashExplorer {
     }
     guard failure == nil, level == 1 || random.below(4) == 0 else { return }
     verify(
-      store.processCrash(), level, legal, "level \(level) process crash at \(store.operations): \(describe(operation))", least: least)
+      store.processCrash(), level, legal, "level \(level) process crash at \(store.operations): \(describe(operation))",
+      least: least)
   }
 
   private func describe(_ operation: SimulatedPageStore.Operation?) -> String { operation.map { "\($0)" } ?? "end" }
 
   /// `image` must open as one of the `legal` states.
-  func verify(_ image: SimulatedPageStore, _ level: Int, _ legal: [ModelState], _ label: String, always: Bool = false, least: UInt64 = 0) {
+  func verify(
+    _ image: SimulatedPageStore, _ level: Int, _ legal: [ModelState], _ label: String, always: Bool = false,
+    least: UInt64 = 0
+  ) {
     images += 1
     if level > 1 { deeper += 1 }
     image.poisonsReleased = true
@@ -131,9 +137,11 @@ struct CrashTests {
       overlaps: true)
   }
 
-  @Test(arguments: seeds(6)) func everyUnsyncedCommitSurvivesAKillAndAPowerCutLeavesACompleteCommit(seed: UInt64) throws {
+  @Test(arguments: seeds(6)) func everyUnsyncedCommitSurvivesAKillAndAPowerCutLeavesACompleteCommit(seed: UInt64) throws
+  {
     try explore(
-      seed: seed &+ 5000, steps: 10, pageSize: [512, 1024, 4096][Int(seed % 3)], largeValues: false, spills: seed % 4 == 0,
+      seed: seed &+ 5000, steps: 10, pageSize: [512, 1024, 4096][Int(seed % 3)], largeValues: false,
+      spills: seed % 4 == 0,
       overlaps: seed % 5 == 0, commitsUnsynced: true)
   }
 
@@ -255,7 +263,9 @@ struct CrashTests {
     if isPaced { database.paceCheckpoints { _ in true } }
     let workload = Workload(
       seed: seed, store: store, database: database, state: ModelState(), largeValues: largeValues)
-    (workload.overlaps, workload.commitsUnsynced, explorer.commitsUnsynced) = (overlaps, commitsUnsynced, commitsUnsynced)
+    (workload.overlaps, workload.commitsUnsynced, explorer.commitsUnsynced) = (
+      overlaps, commitsUnsynced, commitsUnsynced
+    )
     store.observer = { [unowned store, unowned workload] operation in
       explorer.explore(store, level: 1, operation, workload.legal, least: workload.unsynced)
       // The writer does not wait for a checkpoint: let it work in the middle of one.

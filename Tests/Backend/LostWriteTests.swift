@@ -39,7 +39,9 @@ struct LostWriteTests {
         if database.space.layout.isReserved(page) {
           // Nothing in the file can show the loss of a meta page.
           guard page >= FileLayout.metaPages(pageSize: pageSize) else { continue }
-          #expect(throws: DatabaseError.self) { try Database(store: image, path: "image", options: options(pageSize: 512)) }
+          #expect(throws: DatabaseError.self) {
+            try Database(store: image, path: "image", options: options(pageSize: 512))
+          }
           continue
         }
         // An error names the first page of a run, and its padding holds nothing.

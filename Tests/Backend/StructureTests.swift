@@ -224,7 +224,8 @@ struct StructureTests {
       Damage(name: "root's level", reasons: [.kind]) { patient in
         patient.editMetas { meta in
           let root = meta.trees[0].root
-          meta.trees[0].root = TreeRoot(page: root.page, checksum: root.checksum, level: root.level + 1, live: root.live)
+          meta.trees[0].root = TreeRoot(
+            page: root.page, checksum: root.checksum, level: root.level + 1, live: root.live)
         }
       },
     ]

@@ -111,7 +111,8 @@ struct TreeStatisticsTests {
     }
     #expect(kinds == ["leaf", "branch", "bitmap"])
     #expect(found.contains(#""greeting" = "hello \"you\"\x0a""#))
-    let meta = MetaDump.text(UnsafeRawBufferPointer(start: store.base, count: 4096), name: "meta", fileBytes: store.size)
+    let meta = MetaDump.text(
+      UnsafeRawBufferPointer(start: store.base, count: 4096), name: "meta", fileBytes: store.size)
     #expect(meta.contains("checkpoint") && meta.contains("\"some\""))
   }
 

@@ -74,9 +74,10 @@ struct UnsyncedCommitTests {
   }
 
   @Test func aFailedSyncGivesUpTheUnsyncedCommits() throws {
-    // Each group's bitmap page is written before the sync.
-    store.faults[store.operations + database.space.groups] = .lost
-    let error = #expect(throws: DatabaseError.self) { try database.checkpoint() }
+    let work = try #require(try database.begin())
+    // The bitmap pages are written before the sync.
+    store.faults[store.operations + work.groups.count] = .lost
+    let error = #expect(throws: DatabaseError.self) { try database.finish(work) }
     #expect(error == .io(operation: "fdatasync", errno: EIO, offset: 0))
     #expect(try open(store.processCrash()).generation == 1)
   }

@@ -24,7 +24,8 @@ struct ValueSizeTests {
   }
 
   /// Long prefixes come and go, while entries of half a page land between small ones.
-  @Test(arguments: [512, 4096, 65536], seeds(2)) func theLongestEntryFitsAtAnyPlace(pageSize: Int, seed: UInt64) throws {
+  @Test(arguments: [512, 4096, 65536], seeds(2)) func theLongestEntryFitsAtAnyPlace(pageSize: Int, seed: UInt64) throws
+  {
     var random = SeededGenerator(seed)
     let database = try database(pageSize: pageSize)
     var entries: [[UInt8]: [UInt8]] = [:]
@@ -49,7 +50,8 @@ struct ValueSizeTests {
     let first = PageID(database.space.layout.firstDataPage)
     var value = [UInt8](repeating: 0, count: 512)
     value.withUnsafeMutableBytes {
-      MutablePageHeader($0.baseAddress!).format(id: isLikePage ? first : 1, transaction: 1, level: 0, tree: 0, pageSize: 512)
+      MutablePageHeader($0.baseAddress!).format(
+        id: isLikePage ? first : 1, transaction: 1, level: 0, tree: 0, pageSize: 512)
     }
     try database.write { try $0.put($0.openTree("t"), [1], value) }
     try database.checkpoint()

@@ -133,7 +133,9 @@ final class Workload {
   private(set) var unsynced: UInt64 = 0
 
   /// What a power cut may leave.
-  var legal: [ModelState] { [durable] + recent.filter { $0.number > durable.number } + [begun, committing].compactMap { $0 } }
+  var legal: [ModelState] {
+    [durable] + recent.filter { $0.number > durable.number } + [begun, committing].compactMap { $0 }
+  }
 
   func step() throws {
     switch random.below(12) {

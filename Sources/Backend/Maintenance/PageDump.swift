@@ -145,7 +145,8 @@ package struct PageDump {
         let length = branch.copySeparator(i - 1, to: buffer)
         from = "  from \(show(UnsafeRawPointer(buffer), length))"
       }
-      line("    \(i)  page \(branch.child(i)), checksum \(hex(branch.checksum(i))), \(branch.liveCount(i)) entries\(from)")
+      line(
+        "    \(i)  page \(branch.child(i)), checksum \(hex(branch.checksum(i))), \(branch.liveCount(i)) entries\(from)")
     }
   }
 

@@ -203,7 +203,8 @@ struct TreeChecker {
   ) {
     func fault(_ low: UnsafeRawBufferPointer?, _ high: UnsafeRawBufferPointer?) -> CorruptionReason? {
       let place = ParentConstraints(
-        checksum: expected.checksum, tree: tree, live: expected.live, newest: expected.transaction, low: low, high: high,
+        checksum: expected.checksum, tree: tree, live: expected.live, newest: expected.transaction, low: low,
+        high: high,
         prefix: 0...geometry.prefixMax)
       return geometry.fault(in: page, level: expected.level, under: place)
     }

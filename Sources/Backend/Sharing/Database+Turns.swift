@@ -235,7 +235,9 @@ extension Database {
   /// Makes the updates of other processes durable, which this process can see as well as its own.
   func syncOtherWriters(upTo newest: UInt64 = .max, until end_ns: UInt64 = .max) throws(DatabaseError) {
     guard let turns, !mutant(.otherWritersNotSynced) else { return }
-    if try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, path: path) || mutant(.killedWriterNotSynced) { return }
+    if try turns.lock.awaitHoldersSync(upTo: newest, until: end_ns, path: path) || mutant(.killedWriterNotSynced) {
+      return
+    }
     // The writer has died. Its commits are complete in the cache, with their meta page, so they need no checkpoint.
     Forks.delay()
     defer { Forks.allow() }

@@ -51,7 +51,8 @@ extension Database {
     while let first = pages.first(from: end) {
       end = first + pages.runLength(from: first, limit: (1 << 20) / geometry.pageSize)
       let offset = offset(of: PageID(first))
-      let copy = Array(UnsafeRawBufferPointer(start: store.base + Int(offset), count: (end - first) * geometry.pageSize))
+      let copy = Array(
+        UnsafeRawBufferPointer(start: store.base + Int(offset), count: (end - first) * geometry.pageSize))
       try copy.span.bytes.withUnsafeBytes { (bytes) throws(DatabaseError) in
         try store.write([PageRun(offset: offset, bytes: bytes)])
       }
@@ -62,7 +63,9 @@ extension Database {
   /// the disk will never get. Under the writer lock.
   func failSync(_ error: DatabaseError, _ writer: inout Writer) {
     writer.fail(error)
-    guard writer.unsynced.transaction > writer.checkpoints.durable, !mutant(.unsyncedMetaKeptAfterFailure) else { return }
+    guard writer.unsynced.transaction > writer.checkpoints.durable, !mutant(.unsyncedMetaKeptAfterFailure) else {
+      return
+    }
     [UInt8](repeating: 0, count: metaSize).withUnsafeBytes { zeros in
       try? store.write((0...1).map { PageRun(offset: UInt64(unsyncedMetaOffset($0)), bytes: zeros) })
     }

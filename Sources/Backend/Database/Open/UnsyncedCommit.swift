@@ -14,7 +14,8 @@ struct UnsyncedCommit {
   /// The newest complete commit after `checkpoint`, which reaches the pages in `checkpointed`. It reads only the pages in
   /// which the two differ, and writes nothing.
   static func newest(
-    after checkpoint: Meta, reaching checkpointed: Bitmap, _ geometry: PageGeometry, fileSize: UInt64, _ read: FileReader
+    after checkpoint: Meta, reaching checkpointed: Bitmap, _ geometry: PageGeometry, fileSize: UInt64,
+    _ read: FileReader
   ) -> UnsyncedCommit? {
     var metas: [Meta] = []
     for slot in 0...1 {
@@ -27,7 +28,8 @@ struct UnsyncedCommit {
       metas.append(meta)
     }
     for meta in metas.sorted(by: { $0.transaction > $1.transaction }) {
-      var commit = UnsyncedCommit(meta: meta, live: checkpointed, added: Bitmap(count: Int(meta.pages)), geometry: geometry)
+      var commit = UnsyncedCommit(
+        meta: meta, live: checkpointed, added: Bitmap(count: Int(meta.pages)), geometry: geometry)
       if (try? commit.compare(with: checkpoint, read)) != nil { return commit }
     }
     return nil

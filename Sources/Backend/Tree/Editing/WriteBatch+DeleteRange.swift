@@ -71,7 +71,11 @@ extension WriteBatch {
   /// Collects a subtree whose root has been verified.
   private func drop(_ id: PageID, _ page: UnsafeRawPointer, _ dropped: inout DroppedPages) throws(DatabaseError) {
     if !mutant(.rangeDeletionKeepsPages) {
-      if id & dirtyBit != 0 { dropped.pages.append(id) } else { try free(id, count: 1, born: PageHeader(page).transaction) }
+      if id & dirtyBit != 0 {
+        dropped.pages.append(id)
+      } else {
+        try free(id, count: 1, born: PageHeader(page).transaction)
+      }
     }
     if PageHeader(page).level == 0 {
       let leaf = LeafPage(page)
@@ -94,7 +98,8 @@ extension WriteBatch {
       let id = branch.child(i)
       let page = try source.page(id, level: level)
       if id & dirtyBit == 0, !mutant(.rangeDeletionUnchecked) {
-        try check(page, level: level, next: i + 1 < children.upperBound ? branch.child(i + 1) : nil)
+        let next = i + 1 < children.upperBound ? branch.child(i + 1) : nil
+        try check(page, level: level, expecting: branch.checksum(i), next: next)
         if let reason = branch.fault(ofChild: i, page, geometry) { throw .corrupt(page: id, reason: reason) }
       }
       try drop(id, page, &dropped)

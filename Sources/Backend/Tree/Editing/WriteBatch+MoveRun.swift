@@ -47,7 +47,8 @@ extension WriteBatch {
       throw source.boundsError(place.page)
     }
     let isReplaced = withUnsafeBytes(of: InlineArray<5, UInt32>(repeating: 0)) { zeros in
-      mutant(.movedRunFreed) || leaf.replaceInPlace(at: place.index, value: StoredValue(bytes: zeros, isOverflow: false))
+      mutant(.movedRunFreed)
+        || leaf.replaceInPlace(at: place.index, value: StoredValue(bytes: zeros, isOverflow: false))
     }
     precondition(isReplaced)
     return run

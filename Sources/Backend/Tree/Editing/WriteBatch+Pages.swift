@@ -104,14 +104,18 @@ extension WriteBatch {
 
   // MARK: Verification
 
-  /// Verifies a page by itself, and prefetches the page `next` meanwhile.
-  func check(_ page: UnsafeRawPointer, level: Int, next: PageID? = nil) throws(DatabaseError) {
+  /// Verifies a page by itself, and prefetches the page `next` meanwhile. With its parent's checksum for it, an old version
+  /// is reported instead of the pages that it refers to.
+  func check(_ page: UnsafeRawPointer, level: Int, expecting expected: UInt32? = nil, next: PageID? = nil)
+    throws(DatabaseError)
+  {
     let header = PageHeader(page)
     guard header.transaction <= newest(header.id) else { throw .corrupt(page: header.id, reason: .transaction) }
     guard isLive(header.id) else { throw .corrupt(page: header.id, reason: .freePage) }
     guard checksum(of: header, next: next) == header.crc || mutant(.editsUnchecked) else {
       throw .corrupt(page: header.id, reason: .checksum)
     }
+    guard header.crc == expected ?? header.crc else { throw .corrupt(page: header.id, reason: .stale) }
     if !isVerified(header.id), let reason = geometry.fault(in: page, level: level) {
       throw .corrupt(page: header.id, reason: reason)
     }
@@ -129,7 +133,7 @@ extension WriteBatch {
 
   func check(_ page: UnsafeRawPointer, rootOf tree: TreeID) throws(DatabaseError) {
     let root = catalog.roots[Int(tree.raw)]
-    try check(page, level: Int(root.level))
+    try check(page, level: Int(root.level), expecting: root.checksum)
     try check(
       page, level: Int(root.level),
       ParentConstraints(
@@ -139,7 +143,8 @@ extension WriteBatch {
 
   /// Verifies the child at `path[step]` against its ancestors in `path`.
   private func check(_ page: UnsafeRawPointer, childOf step: Int) throws(DatabaseError) {
-    try check(page, level: PageHeader(UnsafeRawPointer(path[step].page)).level - 1)
+    let parent = BranchPage(UnsafeRawPointer(path[step].page))
+    try check(page, level: parent.level - 1, expecting: parent.checksum(path[step].index))
     try checkAgainstAncestors(of: page, childOf: step)
   }
 
