@@ -42,7 +42,7 @@ static inline int same(nt_bytes a, nt_bytes b) {
   return a.size == b.size && (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
-/* No timer decides which commits a kill undoes, and no thread changes the memory that a test measures. */
+/* No timer decides which commits are durable, and no thread changes the memory that a test measures. */
 static inline int try_open(const char *path, uint32_t flags, nt_db **db) {
   nt_options options = {sizeof options, flags | NT_MANUAL_SYNC, 0};
   return nt_open(path, &options, db);
@@ -52,6 +52,13 @@ static inline nt_db *open_db(const char *path) {
   nt_db *db;
   OK(try_open(path, NT_CREATE, &db));
   return db;
+}
+
+/* Erases the two unsynced meta pages, which a power failure may lose. The next open then finds only the checkpoint. */
+static inline void lose_unsynced_commits(const char *path) {
+  static const char zeros[2 * 4096];
+  FILE *file = fopen(path, "r+");
+  CHECK(file && fseek(file, 4 * 4096, SEEK_SET) == 0 && fwrite(zeros, sizeof zeros, 1, file) == 1 && fclose(file) == 0);
 }
 
 static inline nt_txn *begin(nt_db *db, uint32_t flags) {

@@ -102,18 +102,20 @@ static void read_only_processes(void) {
 }
 
 static void commits_survive_kill(void) {
-  for (int uses_sync = 0; uses_sync < 2; uses_sync++) {
-    const char *value = uses_sync ? "synced" : "durable";
+  enum { DURABLE, SYNCED, UNSYNCED };
+  for (int kind = DURABLE; kind <= UNSYNCED; kind++) {
+    const char *value = (const char *[]){"durable", "synced", "unsynced"}[kind];
     pid_t child = fork();
     nt_db *db = child == 0 ? open_db("db") : NULL;
     if (child == 0) {
-      nt_txn *txn = begin(db, NT_WRITE | (uses_sync ? NT_NO_SYNC : 0));
+      nt_txn *txn = begin(db, NT_WRITE | (kind == DURABLE ? 0 : NT_NO_SYNC));
       OK(nt_put(txn, NULL, text("k"), text(value), 0));
       OK(nt_commit(txn));
-      if (uses_sync) OK(nt_sync(db));
+      if (kind == SYNCED) OK(nt_sync(db));
       raise(SIGKILL);
     }
     CHECK(wait_for(child) == SIGKILL);
+    if (kind != UNSYNCED) lose_unsynced_commits("db");
     db = open_db("db");
     nt_txn *txn = begin(db, 0);
     CHECK(holds(txn, NULL, "k", value));

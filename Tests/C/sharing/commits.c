@@ -86,6 +86,7 @@ static void run_rounds(uint32_t flags, int processes) {
       usleep(random_below(&state, 8000));
       kill_child(writers[i]);
     }
+    lose_unsynced_commits("db");
     nt_db *db = open_as("db", NT_IMMUTABLE);
     CHECK(read_counter(db) >= board->promised);
     OK(nt_close(db));
@@ -113,6 +114,7 @@ static void commit_without_sync(void) {
 static void unsynced_commit_is_synced_in_the_background(void) {
   map_board();
   kill_child(await_pause(spawn(commit_without_sync)));
+  lose_unsynced_commits("db");
   CHECK(read_counter(open_as("db", NT_IMMUTABLE)) == 7);
 }
 

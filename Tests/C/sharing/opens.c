@@ -65,7 +65,11 @@ static void immutable(void) {
   nt_db *reader = open_as("db", READER);
   IS_BUSY("db", 0);
   crash_a_writer();
-  /* The participant sees the dead writer's last commit, and the immutable open sees its checkpoint. */
+  /* The participant finds the dead writer's last commit in shared memory, and the immutable open finds it in the file. */
+  db = open_as("db", NT_IMMUTABLE);
+  CHECK(verify_latest(db) == verify_latest(reader));
+  OK(nt_close(db));
+  lose_unsynced_commits("db");
   db = open_as("db", NT_IMMUTABLE);
   CHECK(verify_latest(db) < verify_latest(reader));
   IS_BUSY("db", WRITER);

@@ -72,17 +72,24 @@ static void stopped_reader(void) {
   finish(reader);
 }
 
-static void two_restarts_under_one_pin(void) {
+/* A writer that fails to sync erases its unsynced commits, although readers may have pinned them. */
+typedef enum { KEPT, LOST } unsynced;
+
+static void restart_twice_under_one_pin(unsynced commits) {
   create_file("db");
   crash_a_writer();
+  if (commits == LOST) lose_unsynced_commits("db");
   nt_db *reader = open_as("db", READER);
   crash_a_writer();
   snapshot first = pin(reader);
+  if (commits == LOST) lose_unsynced_commits("db");
   crash_a_writer();
   snapshot second = pin(reader);
+  if (commits == LOST) lose_unsynced_commits("db");
   nt_db *writer = open_as("db", WRITER);
   snapshot recovered = pin(reader);
-  CHECK(first.generation < recovered.generation && recovered.generation < second.generation);
+  CHECK(first.generation < recovered.generation);
+  CHECK(commits == LOST ? recovered.generation < second.generation : recovered.generation == second.generation);
   CHECK(nt_txn_id(recovered.txn) >> 40 > nt_txn_id(second.txn) >> 40);
   overwrite(writer);
   release(second);
@@ -91,6 +98,9 @@ static void two_restarts_under_one_pin(void) {
   commit_ballast(writer, 1000, 4000);
   release(first);
 }
+
+static void two_restarts_under_one_pin(void) { restart_twice_under_one_pin(KEPT); }
+static void two_rollbacks_under_one_pin(void) { restart_twice_under_one_pin(LOST); }
 
 /* A restart under a pin cannot reuse pages that were ever written, but can use the rest of the last growth. */
 static void restarts_cost_only_what_they_write(void) {
@@ -110,17 +120,19 @@ static void write_huge_value(void) {
 }
 
 /* The value covers the place where a checkpoint that does not know of it would write bitmap pages. */
-static void huge_value_outlives_its_writer(void) {
+static void kill_the_writer_of_a_huge_value(unsynced commit) {
   create_file("db");
   child crashing = await_pause(spawn(write_huge_value));
   nt_db *reader = open_as("db", READER);
   snapshot held = pin(reader);
   kill_child(crashing);
+  if (commit == LOST) lose_unsynced_commits("db");
   crash_a_writer();
   verify_ballast(held.txn, 1, HUGE_VALUE);
   nt_db *writer = open_as("db", WRITER);
   nt_txn *txn = begin(reader, 0);
-  GIVES(NT_NOT_FOUND, nt_get(txn, NULL, text("ballast"), &(nt_bytes){0}));
+  if (commit == LOST) GIVES(NT_NOT_FOUND, nt_get(txn, NULL, text("ballast"), &(nt_bytes){0}));
+  else verify_ballast(txn, 1, HUGE_VALUE);
   nt_abort(txn);
   commit_ballast(writer, 8, MIB);
   overwrite(writer);
@@ -131,6 +143,9 @@ static void huge_value_outlives_its_writer(void) {
   OK(nt_close(writer));
   CHECK(verify_latest(open_db("db")) == last);
 }
+
+static void huge_value_outlives_its_writer(void) { kill_the_writer_of_a_huge_value(KEPT); }
+static void pinned_huge_value_outlives_a_rollback(void) { kill_the_writer_of_a_huge_value(LOST); }
 
 static void growth_beyond_the_readers_limit(void) {
   nt_db *writer = new_writer(), *reader;
@@ -266,8 +281,10 @@ const test pin_tests[] = {TEST(sixty_killed_readers),
                           TEST(sixty_readers_killed_together),
                           TEST(stopped_reader),
                           TEST(two_restarts_under_one_pin),
+                          TEST(two_rollbacks_under_one_pin),
                           TEST(restarts_cost_only_what_they_write),
                           TEST(huge_value_outlives_its_writer),
+                          TEST(pinned_huge_value_outlives_a_rollback),
                           TEST(growth_beyond_the_readers_limit),
                           TEST(equal_pids),
                           TEST(child_keeps_the_parents_pin),

@@ -9,7 +9,7 @@
 #define STORE(field, value) __atomic_store_n(&board->field, value, __ATOMIC_SEQ_CST)
 #define COUNT(field) __atomic_add_fetch(&board->field, 1, __ATOMIC_SEQ_CST)
 
-/* Process 0 is the writer. A round ends with the death of all processes. */
+/* Process 0 is the writer. A round ends with the death of all processes, and sometimes with the loss of the unsynced commits. */
 enum { PROCESSES = 4, KILLS_PER_ROUND = 50, ROUNDS_PER_FILE = 4 };
 
 typedef enum { OPENING, WORKING, CLOSING, PHASES, BETWEEN = PHASES } phase;
@@ -25,7 +25,7 @@ static struct {
 
 static child children[PROCESSES];
 static int stopped_for[PROCESSES], own_number;
-static uint64_t state, committed_before_open, kills, stops, kills_in[2][PHASES + 1];
+static uint64_t state, kills, stops, kills_in[2][PHASES + 1];
 
 static uint64_t below(uint64_t limit) { return random_below(&state, limit); }
 
@@ -45,7 +45,7 @@ static void close_in_phase(nt_db *db) {
 static void write_forever(void) {
   for (;;) {
     nt_db *db = open_in_phase(WRITER);
-    CHECK(verify_latest(db) >= LOAD(durable));
+    CHECK(verify_latest(db) >= LOAD(committed));
     for (uint64_t i = 0, count = 1 + below(30); i < count; i++) {
       int is_durable = below(8) == 0;
       uint64_t generation = commit_generation(db, is_durable ? 0 : NT_NO_SYNC, below(4) ? SOME_TREES : ALL_TREES);
@@ -60,11 +60,9 @@ static void write_forever(void) {
 }
 
 static snapshot pin_and_count(nt_db *db) {
-  uint64_t committed = LOAD(committed), durable = LOAD(durable);
+  uint64_t committed = LOAD(committed);
   snapshot latest = pin(db);
-  CHECK(latest.generation >= durable);
-  /* An earlier commit is rolled back if its writer died while no reader had the file open. */
-  CHECK(committed == committed_before_open || nt_txn_id(latest.txn) >= committed);
+  CHECK(latest.generation >= committed);
   COUNT(verified);
   uint64_t newest = LOAD(newest_verified);
   if (latest.generation > newest && __sync_bool_compare_and_swap(&board->newest_verified, newest, latest.generation)) COUNT(distinct);
@@ -84,7 +82,6 @@ static void hold_across_writer_deaths(nt_db *db) {
 static void read_forever(void) {
   for (;;) {
     nt_db *db = open_in_phase(READER);
-    committed_before_open = LOAD(committed);
     if (own_number == 1 && below(2)) hold_across_writer_deaths(db);
     for (uint64_t count = 1 + below(8); count > 0; count--) {
       snapshot latest = pin_and_count(db);
@@ -155,8 +152,12 @@ static void run_round(void) {
   for (int number = 0; number < PROCESSES; number++) start(number);
   for (uint64_t end = kills + KILLS_PER_ROUND - PROCESSES; kills < end; await_progress()) take_turn();
   for (int number = 0; number < PROCESSES; number++) kill_and_count(number);
+  if (below(2)) {
+    lose_unsynced_commits("db");
+    STORE(committed, LOAD(durable));
+  }
   nt_db *db = open_as("db", below(2) ? NT_IMMUTABLE : 0);
-  CHECK(verify_latest(db) >= LOAD(durable));
+  CHECK(verify_latest(db) >= LOAD(committed));
   OK(nt_close(db));
 }
 
@@ -183,6 +184,7 @@ static void storm(void) {
     alarm(DEADLOCK_SECONDS);
     if (round % ROUNDS_PER_FILE == 0) {
       STORE(durable, create_file("db"));
+      STORE(committed, LOAD(durable));
       STORE(newest_verified, 0);
     }
     run_round();

@@ -1,5 +1,7 @@
 /* A writer is stopped or killed at each system call of open, commit and close, and at each instruction around its publication.
  * Every trial starts with a new file. The test's process is the reader, and afterwards the next writer. */
+#include <sys/mman.h>
+
 #include "generations.h"
 #include "trace.h"
 
@@ -18,8 +20,10 @@ typedef struct {
   child writer;
   nt_db *reader; /* NULL if the writer is alone */
   snapshot held;
-  uint64_t durable;
 } trial;
+
+/* The generation that must survive the writer. In memory that both processes share. */
+static uint64_t *promised;
 
 static void write_with_marked_open(void) {
   mark();
@@ -31,7 +35,7 @@ static void write_with_marked_open(void) {
 
 static void write_with_marked_commit(uint32_t flags) {
   nt_db *db = open_as("db", WRITER);
-  for (int i = 0; i < 2; i++) commit_generation(db, NT_NO_SYNC, ALL_TREES);
+  for (int i = 0; i < 2; i++) *promised = commit_generation(db, NT_NO_SYNC, ALL_TREES);
   nt_txn *txn = begin(db, NT_WRITE | flags);
   write_generation(txn, SOME_TREES); /* a small commit has fewer instructions to step through */
   mark();
@@ -46,7 +50,7 @@ static void write_with_marked_unsynced_commit(void) { write_with_marked_commit(N
 
 static void write_with_marked_close(void) {
   nt_db *db = open_as("db", WRITER);
-  for (int i = 0; i < 2; i++) commit_generation(db, NT_NO_SYNC, ALL_TREES);
+  for (int i = 0; i < 2; i++) *promised = commit_generation(db, NT_NO_SYNC, ALL_TREES);
   mark();
   OK(nt_close(db));
   mark();
@@ -54,9 +58,17 @@ static void write_with_marked_close(void) {
 
 static trial start_trial(situation situation) {
   alarm(DEADLOCK_SECONDS);
-  trial trial = {.durable = create_file("db")};
+  if (!promised) promised = mmap(NULL, sizeof *promised, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  CHECK(promised != MAP_FAILED);
+  *promised = create_file("db");
+  trial trial = {0};
   if (situation.has_reader) trial.reader = open_as("db", READER);
-  if (situation.follows_crash) crash_a_writer();
+  if (situation.follows_crash) {
+    crash_a_writer();
+    nt_db *left = open_as("db", NT_IMMUTABLE);
+    *promised = verify_latest(left);
+    OK(nt_close(left));
+  }
   if (trial.reader) trial.held = pin(trial.reader);
   trial.writer = spawn_traced(situation.write);
   return trial;
@@ -67,11 +79,11 @@ static void start_next_writer(const trial *trial, size_t variant) {
   const uint32_t first_opens[] = {WRITER, READER, NT_READ_ONLY, NT_IMMUTABLE, 0};
   if (!trial->reader) {
     nt_db *first = open_as("db", first_opens[variant % 5]);
-    CHECK(verify_latest(first) >= trial->durable);
+    CHECK(verify_latest(first) >= *promised);
     OK(nt_close(first));
   }
   nt_db *writer = open_as("db", WRITER), *reader = open_as("db", READER);
-  CHECK(verify_latest(reader) >= trial->durable);
+  CHECK(verify_latest(reader) >= *promised);
   uint64_t last = overwrite(writer);
   CHECK(verify_latest(reader) == last && (!trial->reader || verify_latest(trial->reader) == last));
   OK(nt_close(reader));
@@ -89,6 +101,7 @@ static void end_trial(trial trial, int inside, fate fate, size_t variant) {
     finish_traced(trial.writer);
   }
   if (trial.reader) after = pin(trial.reader);
+  if (after.generation > *promised) *promised = after.generation;
   start_next_writer(&trial, variant);
   if (!trial.reader) return;
   release(trial.held);
