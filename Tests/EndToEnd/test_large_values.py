@@ -67,6 +67,16 @@ def test_deletion_raises_no_alarm(launcher: Launcher) -> None:
     assert "alarms" not in node.retry("maintenance/alarm").body
 
 
+def test_medium_values_share_their_pages(launcher: Launcher) -> None:
+    """With a page for each, they would take 78 MiB."""
+    node, rng = launcher.node().start(f"--quota-backend-bytes={56 << 20}").ready(), random.Random(1)
+    pairs = {b"%b%06d" % (START, number): rng.randbytes(1600) for number in range(20_000)}
+    load(node, pairs)
+    assert node.put(b"after")
+    assert "alarms" not in node.retry("maintenance/alarm").body
+    assert stored_digest(node) == digest(pairs)
+
+
 def file_at_a_stop(node: Node) -> bytes:
     assert node.stop() == 0
     content = (node.data / "member/db").read_bytes()

@@ -119,7 +119,7 @@ def recover(node: Node) -> int:
     return slices
 
 
-@pytest.mark.parametrize("kind", ["pods", "pages", "events"])
+@pytest.mark.parametrize("kind", ["pods", "pages", "events", "medium", "half-pages"])
 def test_recipe(disk: Disk, kind: str) -> None:
     node = disk.node
     node.flags.append(f"--quota-backend-bytes={QUOTA}")
@@ -127,7 +127,7 @@ def test_recipe(disk: Disk, kind: str) -> None:
     restart(node)
     disk.leave_free(QUOTA // 10)
     slices = recover(node)
-    assert (slices == 0) == (kind != "events")
+    assert (slices == 0) == (kind in ("pods", "pages"))
 
     # The WAL can be replayed in the same space.
     node.kill()

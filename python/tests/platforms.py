@@ -126,5 +126,11 @@ def store(path, value, count=1):
         txn.cursor().putmulti((b"%06d" % number, value) for number in range(count))
 
 
+def lose_unsynced_commits(path):
+    """Erases the two unsynced meta pages, which a power failure may lose. The next open then finds only the checkpoint."""
+    with Path(path, "data.ntdb").open("r+b") as file:
+        os.pwrite(file.fileno(), bytes(2 * 4096), 4 * 4096)
+
+
 def values(txn):
     return {value for _, value in txn.cursor()}

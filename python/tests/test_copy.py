@@ -64,7 +64,11 @@ def test_a_copy_rejects_a_forged_leaf_that_a_get_has_accepted(tmp_path):
     leaf = memoryview(data)[data.index(b"value 2") & -4096 :][:4096]
     slots = leaf[32 + 2 * 5 :].cast("H")
     slots[1] = slots[2]
-    leaf[:4] = crc32c(leaf[4:]).to_bytes(4, "little")
+    stale, leaf[:4] = bytes(leaf[:4]), crc32c(leaf[4:]).to_bytes(4, "little")
+    # The leaf is a root, so the meta pages hold its checksum.
+    for at in (0, 4096):
+        meta = data[at : at + 4092].replace(stale, leaf[:4])
+        data[at : at + 4096] = meta + crc32c(meta).to_bytes(4, "little")
     file.write_bytes(data)
     with needletail.open(file, subdir=False, readonly=True) as env:
         for _ in range(2):

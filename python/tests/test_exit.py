@@ -5,6 +5,7 @@ import sys
 
 import needletail
 import pytest
+from platforms import lose_unsynced_commits
 
 PROGRAM = """
 import atexit, sys, threading, time, needletail
@@ -78,10 +79,27 @@ if __name__ == "__main__":
         sys.exit(worker.exitcode != 0)
 """
 
+POOL = """
+import multiprocessing, sys, needletail
+
+def start():
+    global env
+    env = needletail.open("db", sync=False)
+
+def put(number):
+    with env.begin(write=True) as txn:
+        txn.put(b"%03d" % number, b"")
+
+if __name__ == "__main__":
+    with multiprocessing.get_context(sys.argv[1]).Pool(3, start) as pool:
+        pool.map(put, range(100))
+"""
+
 
 def keys_after(tmp_path, work, method):
     (tmp_path / "program.py").write_text(PROGRAM)
     subprocess.run([sys.executable, tmp_path / "program.py", tmp_path / "db", work, method], check=True, timeout=60)
+    lose_unsynced_commits(tmp_path / "db")
     with needletail.open(tmp_path / "db") as env:
         return [key for key, _ in env.begin().cursor()]
 
@@ -95,3 +113,11 @@ def test_commits_are_kept_and_open_transactions_are_aborted(tmp_path, work, meth
 @pytest.mark.parametrize(("work", "method"), [("late_thread", "fork"), ("late_atexit", "main"), ("late_atexit", "spawn")])
 def test_commits_during_shutdown_are_kept(tmp_path, work, method):
     assert keys_after(tmp_path, work, method) == [b"kept", b"late"]
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_commits_outlive_the_workers_that_a_pool_terminates(tmp_path, method):
+    (tmp_path / "program.py").write_text(POOL)
+    subprocess.run([sys.executable, "program.py", method], cwd=tmp_path, check=True, timeout=60)
+    with needletail.open(tmp_path / "db") as env:
+        assert [key for key, _ in env.begin().cursor()] == [b"%03d" % number for number in range(100)]

@@ -7,9 +7,10 @@ SYNCS = """
 #include <stdatomic.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-atomic_int syncs, is_held;
+atomic_int syncs, is_held, main_syncs;
 static int counted(long call, int descriptor) {
   syncs++;
+  main_syncs += syscall(SYS_gettid) == getpid();
   /* Without this pause, a sync on tmpfs ends before any other thread could join it. */
   do usleep(2000); while (is_held);
   return syscall(call, descriptor);
@@ -59,6 +60,16 @@ before = syncs.value
 with needletail.open("db") as env:
     increment()
 assert 0 < syncs.value - before <= 7, syncs.value - before
+""",
+    "an unsynced commit makes no sync": """
+env.close()
+env, main_syncs = needletail.open("db", sync=False), ctypes.c_int.in_dll(ctypes.CDLL(None), "main_syncs")
+for number in range(200):
+    # Taking the turn may sync, and so does the background thread.
+    with env.begin(write=True) as txn:
+        before = main_syncs.value
+        txn.put(b"%d" % number, bytes(100 * number))
+    assert main_syncs.value == before > 0, number
 """,
     "the next writer proceeds during a sync, and a reader does not see the commit": """
 first = held(increment)

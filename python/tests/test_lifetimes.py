@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import needletail
 import pytest
+from platforms import lose_unsynced_commits
 
 ENDINGS = {"abort": lambda txn: txn.abort(), "commit": lambda txn: txn.commit(), "close": lambda txn: txn.env.close()}
 endings = pytest.mark.parametrize("end", ENDINGS.values(), ids=ENDINGS)
@@ -230,4 +231,5 @@ def test_shutdown_with_a_busy_daemon_thread(env):
     path = env.path()
     env.close()
     subprocess.run([sys.executable, "-c", SHUTDOWN, path], check=True, timeout=60)
+    lose_unsynced_commits(path)
     assert needletail.open(path).begin().get(b"unsynced") == b"kept"

@@ -1,7 +1,9 @@
 """Sharing on overlayfs, on full disks, between users and across fork."""
 
 import errno
+import itertools
 import os
+import random
 import tempfile
 from pathlib import Path
 
@@ -83,6 +85,28 @@ def test_readers_survive_a_full_disk(kind, origin):
                 break
         assert len(readers) >= 8
         assert all(values(reader.begin()) == {b"value"} for reader in readers)
+
+    isolated(scenario)
+
+
+@needs_root
+@pytest.mark.parametrize("sync", [True, False])
+@pytest.mark.parametrize("size", [100, 1600, 1900, 4096])
+def test_deletions_make_room_on_a_full_disk(size, sync):
+    def scenario():
+        mount_disk("tmpfs")
+        store("disk/db", bytes(size), 1000)
+        with needletail.open("disk/db", sync=sync) as env:
+            fill_disk()
+            with pytest.raises(needletail.DiskError, match="space"):
+                for count in itertools.count(1000):
+                    with env.begin(write=True) as txn:
+                        txn.put(b"%06d" % count, bytes(size))
+            for number in random.Random(1).sample(range(count), count):
+                with env.begin(write=True) as txn:
+                    assert txn.delete(b"%06d" % number)
+        store("disk/db", b"n" * size, 500)
+        assert values(needletail.open("disk/db").begin()) == {b"n" * size}
 
     isolated(scenario)
 

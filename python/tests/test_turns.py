@@ -13,6 +13,7 @@ from pathlib import Path
 
 import needletail
 import pytest
+from platforms import lose_unsynced_commits
 
 FORK = multiprocessing.get_context("fork")
 KEYS = [b"copy %03d" % number for number in range(40)]
@@ -80,6 +81,7 @@ def test_sync_saves_the_commits_of_another_process(tmp_path, sync, idles_in_tran
         assert committed.wait(120)
         env.sync(True)
         kill(child)
+        lose_unsynced_commits(tmp_path / "db")
         assert increment(env) == 2
 
 
@@ -94,6 +96,7 @@ def test_sync_inside_a_write_transaction_saves_only_earlier_commits(tmp_path, sy
 
     with needletail.open(tmp_path / "db", sync=sync) as env:
         finish(start(work))
+        lose_unsynced_commits(tmp_path / "db")
         assert increment(env) == 2
 
 
@@ -116,7 +119,7 @@ def test_an_unsynced_commit_becomes_durable_by_itself(tmp_path):
     committed = FORK.Event()
     child = start(commit_and_wait)
     assert committed.wait(60)
-    # This open does not ask for the turn. It succeeds once the writer has synced, and reads only what is durable.
+    # This open does not ask for the turn. It succeeds once the writer has synced.
     for _ in range(30):
         try:
             unlocked = needletail.open(tmp_path / "db", readonly=True, lock=False)
@@ -125,12 +128,15 @@ def test_an_unsynced_commit_becomes_durable_by_itself(tmp_path):
             continue
     kill(child)
     assert counter(unlocked.begin()) == 1
+    unlocked.close()
+    lose_unsynced_commits(tmp_path / "db")
+    assert counter(needletail.open(tmp_path / "db").begin()) == 1
 
 
 def test_a_worker_syncs_the_environment_of_a_parent_that_imported_multiprocessing_later(tmp_path):
     program = """
-import needletail
-env = needletail.open("db", sync=False)
+import needletail, sys
+env = needletail.open(sys.argv[1], sync=False)
 import multiprocessing
 def work():
     with env.begin(write=True) as txn:
@@ -138,9 +144,11 @@ def work():
 child = multiprocessing.get_context("fork").Process(target=work)
 child.start()
 child.join()
+from platforms import lose_unsynced_commits
+lose_unsynced_commits(sys.argv[1])
 assert env.begin(write=True).get(b"key") == b"value"
 """
-    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", program, tmp_path / "db"], cwd=Path(__file__).parent, check=True, timeout=60)
 
 
 @pytest.mark.parametrize("sync", [True, False])
@@ -375,13 +383,14 @@ def test_a_visible_durable_commit_survives_its_killed_writer(tmp_path):
             assert counter(env.begin()) < increment(env)
 
 
-def test_kills_lose_no_durable_commit_and_tear_no_read(tmp_path):
+@pytest.mark.parametrize("sync", [True, False])
+def test_kills_lose_no_commit_and_tear_no_read(tmp_path, sync):
     """NEEDLETAIL_KILLS sets the number of kills, and NEEDLETAIL_SEED their order."""
     path, chance = tmp_path / "db", random.Random(int(os.environ.get("NEEDLETAIL_SEED", "1")))
     acknowledged = FORK.RawArray("q", 8)
 
     def write(number):
-        with needletail.open(path) as env:
+        with needletail.open(path, sync=sync) as env:
             while True:
                 known = max(acknowledged)
                 acknowledged[number] = increment(env)

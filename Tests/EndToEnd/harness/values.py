@@ -23,7 +23,10 @@ SIZES = {
     "pods": (1715, 1806, 3432, 5438, 6495, 9877, 14249),
     "events": (537, 607, 618, 622, 626, 682, 698),
     # The record fills a page. With its key, as in a log row of format 1, it needs two.
-    "pages": (4020,) * 7,
+    "pages": (4052,) * 7,
+    # A leaf holds two of these, and a deletion copies them.
+    "medium": (1600,) * 7,
+    "half-pages": (1900,) * 7,
 }
 
 

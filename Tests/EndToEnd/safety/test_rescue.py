@@ -4,7 +4,8 @@ import re
 
 import pytest
 from harness.certificates import CA, LOOPBACK
-from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, during
+from harness.node import run
+from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, during, wait_for
 
 from .procedures import (
     FORCE,
@@ -25,6 +26,7 @@ PAGE_SIZE = 4096
 RESCUE_BEGUN = "the database is unusable"
 NO_DATA = "has lost its database and has not received a peer's yet"
 VICTIM = b"row/040"
+LOST_WRITE = "the disk lost a write"
 
 
 def assert_rescued(node: Node, peer: Node) -> None:
@@ -189,3 +191,54 @@ def test_corrupt_page_in_live_write_prepares_rescue(testbed: Testbed) -> None:
     damaged.start()
     assert_rescued(damaged, leader)
     assert kept.exists()
+
+
+def stop_with_lost_write(node: Node) -> int:
+    """Overwrites `VICTIM` once per run, until its leaf returns to a page that it had before. Undoes that write, and returns the page.
+
+    The old leaf has the same key, so only its checksum tells it from the new one.
+    """
+    leaves: dict[int, bytes] = {}
+    for number in range(10, 60):
+        node.write(VICTIM, b"version %d" % number)
+        assert node.stop() == 0
+        dump = run(node.program, "db", "dump-page", node.data, "0", "1").stdout
+        metas = re.findall(r'checkpoint +(\d+).*?"current": \d+ entries, root page (\d+)', dump, re.DOTALL)
+        _, page = max((int(checkpoint), int(root)) for checkpoint, root in metas)
+        with database(node).open("r+b") as file:
+            file.seek(page * PAGE_SIZE)
+            if page in leaves:
+                file.write(leaves[page])
+                return page
+            leaves[page] = file.read(PAGE_SIZE)
+        node.start()
+    pytest.fail("the leaf never returned to a page")
+
+
+def assert_reads_fail(node: Node, page: int) -> None:
+    for serializable in (False, True):
+        response = node.retry("kv/range", {"key": VICTIM, "serializable": serializable}, done=LOST_WRITE)
+        assert f"page {page} is corrupt" in response.error, response
+
+
+def test_lost_write_is_an_error_on_a_single_member(server: Node) -> None:
+    page = stop_with_lost_write(server.start())
+    server.is_damaged = True
+    assert_reads_fail(server.start(), page)
+    server.call("kv/put", {"key": VICTIM})
+    assert_exits_with(server, LOST_WRITE)
+    done = run(server.program, "db", "check", server.data)
+    assert done.returncode == 1 and re.search(rf"page {page}\b.*{LOST_WRITE}", done.stdout + done.stderr), done
+
+
+def test_lost_write_is_repaired_from_a_peer(testbed: Testbed) -> None:
+    leader, damaged, _ = testbed.bootstrap(3)
+    page = stop_with_lost_write(damaged)
+    assert_reads_fail(damaged.start(), page)
+
+    # The other key shares the leaf.
+    leader.write(b"other")
+    assert_exits_with(damaged, "Start this member again")
+    damaged.start()
+    assert wait_for("the copy", lambda: damaged.read_local(VICTIM)).value == leader.read(VICTIM)
+    assert_rescued(damaged, leader)
