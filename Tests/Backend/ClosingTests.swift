@@ -33,6 +33,7 @@ struct ClosingTests {
     try put(database, "a")
     database.close()
     database.close()
+    try loseUnsyncedCommits(of: path)
     #expect(try count(Database.open(path)) == 1)
   }
 
@@ -41,6 +42,7 @@ struct ClosingTests {
     let path = directory.file("db")
     for i in 1...3 {
       try put(Database.open(path), "\(i)")
+      try loseUnsyncedCommits(of: path)
       #expect(try count(Database.open(path)) == UInt64(i))
     }
   }

@@ -16,6 +16,8 @@ private final class Walks {
   var random: SeededGenerator
   /// The committed state, and that of the open update.
   private(set) var (state, next) = (ModelState(), ModelState())
+  /// The states that updates have tried to commit.
+  var commits: [ModelState] = []
   /// The edits that have failed on a full disk without failing their update.
   private(set) var rejectedEdits = 0
   private let (name, size): (String, Int)
@@ -102,6 +104,7 @@ private final class Walks {
       try body(update, update.tree(name))
       update.batch.setWord(0, next.number)
       update.batch.setWord(7, next.number &* 3)
+      commits.append(next)
     }
     state = next
     try database.expectSound()
@@ -124,11 +127,11 @@ struct MergeTests {
     for move in [Walks.Move.next, .previous] {
       try walks.refill()
       try walks.database.sync()
-      var legal = [walks.state]
+      let before = walks.state
       // At the deepest level, the explorer does not crash the recoveries too.
-      explorer.watch(walks.store, level: 3) { legal }
+      explorer.watch(walks.store, level: 3) { [before] + walks.commits }
+      walks.commits = []
       try walks.walk(move)
-      legal.append(walks.state)
       try walks.database.sync()
       walks.store.observer = nil
       explorer.explore(walks.store, level: 3, nil, [walks.state])

@@ -107,6 +107,15 @@ extension Database {
   }
 }
 
+/// Leaves only what a sync has saved, as a power failure may.
+func loseUnsyncedCommits(of path: String) throws {
+  let file = try FileHandle(forUpdating: URL(filePath: path))
+  let pageSize = try file.read(upToCount: metaSize)!.withUnsafeBytes { try Meta.statedPageSize($0.baseAddress!) }
+  try file.seek(toOffset: UInt64(FileLayout.unsyncedMetaOffset(slot: 0, pageSize: pageSize)))
+  try file.write(contentsOf: Data(count: 2 * metaSize))
+  try file.close()
+}
+
 func lexicographic(_ a: [UInt8], _ b: [UInt8]) -> Bool {
   a.lexicographicallyPrecedes(b)
 }

@@ -55,7 +55,7 @@ struct SyncIntervalTests {
     store.afterNextSync { TestThread { #expect(throws: Never.self) { try put("second", database) } }.join() }
     TestClock.advance(ms: hour_ms)
     try #require(eventually { database.statistics.checkpoints > before })
-    #expect(try survivors(store) == 1)
+    #expect(try survivors(store) >= 1 && database.withWriter { database.needsSync(&$0) })
     TestClock.advance(ms: hour_ms)
     #expect(eventually { !hasThread(database) })
     #expect(try survivors(store) == 2)
@@ -138,6 +138,7 @@ struct SyncIntervalTests {
     }
     // The thread holds the last reference.
     #expect(eventually { background == nil })
+    try loseUnsyncedCommits(of: directory.file("db"))
     #expect(try count(Database.open(directory.file("db"))) == 1)
   }
 

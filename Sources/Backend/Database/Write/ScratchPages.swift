@@ -163,7 +163,7 @@ final class ScratchPages {
   }
 
   /// Numbers the pages in order of first use, and calls `body` with each in that order. The first numbers go to the
-  /// `lasting` pages that `findLasting` has counted. `sealSubtree` must follow for each dirty root.
+  /// `lasting` pages that `findLasting` has counted. `sealTree` must follow for each dirty root.
   func assign(numbers: [PageID], lasting: Int, body: (PageID, UnsafeMutableRawPointer) -> Void) {
     assert(numbers.count == liveCount && (lasting == 0 || lasting == lastingIndexes.count))
     publishedCount = 0
@@ -183,21 +183,29 @@ final class ScratchPages {
     }
   }
 
-  /// Seals the dirty pages of a subtree. Children come first, because their parent holds their checksums. `next` is
-  /// prefetched meanwhile.
-  func sealSubtree(_ id: PageID, fetching next: UnsafeRawPointer? = nil) -> PageHeader {
+  /// Seals the dirty pages of a tree. Children come first, because their parent holds their checksums.
+  func sealTree(_ root: PageID) -> PageHeader {
+    var waiting: Child?
+    if PageHeader(self[root]).level > 0 { sealChildren(of: root, &waiting) }
+    if let waiting { seal(waiting, before: root) }
+    return seal(root, as: number[Int(root & ~dirtyBit)], fetching: nil)
+  }
+
+  private typealias Child = (id: PageID, parent: BranchEditor, index: Int)
+
+  /// Each page waits until the next one is known, so that its checksum can prefetch that.
+  private func sealChildren(of id: PageID, _ waiting: inout Child?) {
     let branch = BranchEditor(self[id], pageSize: pageSize)
-    if branch.view.level > 0 {
-      var previous: Int?
-      func adopt(_ i: Int?, fetching next: UnsafeRawPointer?) {
-        if let i { branch.adopt(i, sealSubtree(branch.view.child(i), fetching: next)) }
-      }
-      branch.forEachScratchChild { i in
-        adopt(exchange(&previous, with: i), fetching: used > Self.cachedPages ? self[branch.view.child(i)] : nil)
-      }
-      adopt(previous, fetching: nil)
+    branch.forEachScratchChild { i in
+      let child = branch.view.child(i)
+      if branch.view.level > 1 { sealChildren(of: child, &waiting) }
+      if let previous = exchange(&waiting, with: (child, branch, i)) { seal(previous, before: child) }
     }
-    return seal(id, as: number[Int(id & ~dirtyBit)], fetching: next)
+  }
+
+  private func seal(_ child: Child, before next: PageID) {
+    let next = used > Self.cachedPages ? UnsafeRawPointer(self[next]) : nil
+    child.parent.adopt(child.index, seal(child.id, as: number[Int(child.id & ~dirtyBit)], fetching: next))
   }
 
   /// The last change of a page before it is written.

@@ -85,7 +85,7 @@ struct TreeCatalog {
   /// Seals the dirty pages of all trees, which `ScratchPages.assign` has numbered.
   @inline(__always) mutating func seal(_ scratch: ScratchPages) {
     for i in roots.indices where roots[i].page & dirtyBit != 0 {
-      let root = scratch.sealSubtree(roots[i].page)
+      let root = scratch.sealTree(roots[i].page)
       (roots[i].page, roots[i].checksum) = (root.id, root.crc)
     }
   }

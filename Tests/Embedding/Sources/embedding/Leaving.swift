@@ -1,4 +1,4 @@
-// A program that ends keeps what it published, though nobody closed the database.
+// A program that ends syncs what it published, though nobody closed the database.
 
 import Foundation
 import NeedletailBackend
@@ -31,6 +31,11 @@ func leavingWithoutClosing(_ folder: String, _ checks: Checks) throws {
   for way in ["exit", "exit-beside-an-update", "return"] {
     let program = try runAgain("--leave", "\(folder)/\(way)", way)
     checks.equal(program.terminationStatus, 0, "status of a program that ends by \(way)")
+    // Erase the unsynced meta pages, as a power failure may.
+    let file = try FileHandle(forWritingTo: URL(filePath: "\(folder)/\(way)"))
+    try file.seek(toOffset: 4 * 4096)
+    try file.write(contentsOf: Data(count: 2 * 4096))
+    try file.close()
     checks.equal(try count(at: "\(folder)/\(way)"), 1, "entries after \(way)")
   }
 }
