@@ -1,6 +1,7 @@
 // A disk loses one write of a durable commit, which leaves the page as it was. Every read of a new process returns the
 // right data or an error, and each tool names the page.
 
+import CNeedletail
 import Foundation
 import Testing
 
@@ -54,6 +55,37 @@ struct LostWriteTests {
       }
     }
     #expect(reasons.contains(.stale), "seed \(seed)")
+  }
+
+  /// All such blocks of one length have the same CRC.
+  @Test func aLostValueThatEndsWithItsOwnCRCIsAnError() throws {
+    func block(_ byte: UInt8) -> [UInt8] {
+      let data = [UInt8](repeating: 0, count: 507) + [byte]
+      return data + withUnsafeBytes(of: nt_crc32c(0, data, data.count)) { Array($0) }
+    }
+    #expect(nt_crc32c(0, block(1), 512) == nt_crc32c(0, block(2), 512))
+    let store = SimulatedPageStore()
+    let database = try Database(store: store, path: "blocks", options: options(pageSize: 512))
+    try database.write { try $0.put($0.openTree("t"), [1], block(2)) }
+    try database.checkpoint()
+    let first = try PageMap(store).runs[0].first
+    store.damage(block(1), at: Int(first) * 512)
+    #expect(try database.check().problems.map(\.page) == [first])
+  }
+
+  /// The process has written the value itself, so a read does not verify it.
+  @Test func aShrinkDoesNotGiveALostValueANewChecksum() throws {
+    let store = SimulatedPageStore()
+    let database = try Database(store: store, path: "shrink", options: options(pageSize: 4096))
+    try database.write { batch in
+      try batch.put(batch.openTree("t"), [0], [UInt8](repeating: 1, count: 8 << 20))
+      try batch.put(batch.openTree("t"), [1], [UInt8](repeating: 1, count: 5000))
+    }
+    try database.write { _ = try $0.delete(TreeID(0), [0]) }
+    try database.checkpoint()
+    let first = try PageMap(store).runs[0].first
+    store.damage([UInt8](repeating: 0, count: 4096), at: Int(first) * 4096)
+    #expect(throws: DatabaseError.corrupt(page: first, reason: .checksum)) { try database.shrink() }
   }
 
   /// Most edits hit a few keys and keep their length, so that a page's old version differs in nothing but a value.

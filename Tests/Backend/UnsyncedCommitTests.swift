@@ -73,6 +73,28 @@ struct UnsyncedCommitTests {
     }
   }
 
+  /// The commit has reused the pages of the checkpoint that remains.
+  @Test func aCommitSurvivesTheLostMetaPageOfItsCheckpoint() throws {
+    let metas = store.bytes(at: 0, count: 2 * metaSize)
+    try database.checkpoint()
+    try database.write(generations: 3...6, .published)
+    let image = store.processCrash()
+    image.damage(metas, at: 0)
+    #expect(try open(image, readOnly: false).generation == 6)
+  }
+
+  /// Its page count would be valid for smaller pages, and lead beyond the end of the file.
+  @Test func aMetaPageWithAnotherPageSizeIsIgnored() throws {
+    let store = SimulatedPageStore()
+    let database = try Database(store: store, path: "larger", options: options(pageSize: 4096))
+    try database.write(generations: 1...1, .published)
+    let (image, offset) = (store.processCrash(), FileLayout.unsyncedMetaOffset(slot: 0, pageSize: 4096))
+    var meta = try Meta(decoding: store.base + offset, fileSize: store.size)
+    (meta.pages, meta.trees[0].root.page) = (8 * meta.pages, PageID(meta.pages))
+    image.damage(meta.bytes(pageSize: 512), at: offset)
+    #expect(try open(image).tree(named: "t") == nil)
+  }
+
   @Test func aFailedSyncGivesUpTheUnsyncedCommits() throws {
     let work = try #require(try database.begin())
     // The bitmap pages are written before the sync.

@@ -137,6 +137,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case unsyncedMetaKeptAfterFailure
   case handoverOfUnsyncedCommit
   case killedWriterNotSynced
+  case lostCheckpointIgnored
+  case movedValuesUnchecked
 }
 
 #if Mutants

@@ -101,7 +101,7 @@ package struct PageDump {
     guard leaf.isOverflow(record) else { return show(start, leaf.storedValueLength(record)) }
     let run = OverflowReference(start)
     let pages = run.pages(shift: UInt64(pageSize.trailingZeroBitCount))
-    return "\(run.length) bytes in \(pages) pages from page \(run.first), checksum \(hex(run.crc)), "
+    return "\(run.length) bytes in \(pages) pages from page \(run.first), checksum \(hex(run.checksum)), "
       + "transaction \(run.born)"
   }
 

@@ -1,7 +1,6 @@
 // The consistency check. It walks every tree of a snapshot and verifies key order, fence keys, prefixes, counts, levels
 // and checksums. Each page must be either reachable exactly once or free in the bitmap.
 
-import CNeedletail
 import Glibc
 
 /// The result of `Database.check()`: statistics for each tree, and up to `problemsMax` problems.
@@ -243,7 +242,7 @@ struct TreeChecker {
     guard reach(run.first, count: pages) else { return }
     report.trees[report.trees.count - 1].overflowPages += UInt64(pages)
     source.willRead(run: run.first, pages: pages)
-    if nt_crc32c(0, source.address(run.first), run.length) != run.crc {
+    if ValueChecksum.of(source.address(run.first), run.length) != run.checksum {
       problem(run.first, .checksum, "the value in pages \(run.first) to \(Int(run.first) + pages - 1)")
     }
   }

@@ -1,15 +1,13 @@
 // A leaf's reference to a value in an overflow run. The run has no header, so a value of one page takes one page, and
 // freeing it reads nothing.
 //
-//   u32 first page of the run · u32 crc32c of the value · u32 value length · u64 transaction that wrote the run
-
-import CNeedletail
+//   u32 first page of the run · u32 `ValueChecksum` · u32 value length · u64 transaction that wrote the run
 
 let overflowReferenceSize = 20
 
 struct OverflowReference {
   var first: PageID
-  var crc: UInt32
+  var checksum: UInt32
   var length: Int
   /// Tells the `Reclaimer` which snapshots can reach the run.
   var born: UInt64
@@ -17,13 +15,13 @@ struct OverflowReference {
 
 extension OverflowReference {
   @inline(__always) init(_ p: UnsafeRawPointer) {
-    self.init(first: p.u32(0), crc: p.u32(4), length: Int(p.u32(8)), born: p.u64(12))
+    self.init(first: p.u32(0), checksum: p.u32(4), length: Int(p.u32(8)), born: p.u64(12))
   }
 
   /// Calls `body` with the reference as a leaf stores it.
   @inline(__always) func withStored(_ body: (StoredValue) throws(DatabaseError) -> Void) throws(DatabaseError) {
     let words: InlineArray<5, UInt32> = [
-      first, crc, UInt32(length), UInt32(truncatingIfNeeded: born), UInt32(truncatingIfNeeded: born >> 32),
+      first, checksum, UInt32(length), UInt32(truncatingIfNeeded: born), UInt32(truncatingIfNeeded: born >> 32),
     ]
     try withUnsafeBytes(of: words) { (bytes) throws(DatabaseError) in
       try body(StoredValue(bytes: bytes, isOverflow: true))
@@ -45,11 +43,16 @@ extension OverflowReference {
   func verify(shift: UInt64, _ read: (_ offset: UInt64, _ count: Int) throws(DatabaseError) -> UnsafeRawBufferPointer)
     throws(DatabaseError)
   {
-    var found: UInt32 = 0
-    for start in stride(from: 0, to: length, by: 1 << 20) {
-      let piece = try read(UInt64(first) << shift + UInt64(start), min(length - start, 1 << 20))
-      if let bytes = piece.baseAddress { found = nt_crc32c(found, bytes, piece.count) }
+    var found = ValueChecksum()
+    for start in stride(from: 0, to: length, by: ValueChecksum.pieceBytes) {
+      let piece = try read(UInt64(first) << shift + UInt64(start), min(length - start, ValueChecksum.pieceBytes))
+      if let bytes = piece.baseAddress { found.add(bytes, piece.count) }
     }
-    guard found == crc else { throw .corrupt(page: first, reason: .checksum) }
+    guard found.result == checksum else { throw .corrupt(page: first, reason: .checksum) }
+  }
+
+  /// The same for a value in memory.
+  func verify(_ value: UnsafeRawPointer) throws(DatabaseError) {
+    guard ValueChecksum.of(value, length) == checksum else { throw .corrupt(page: first, reason: .checksum) }
   }
 }

@@ -59,7 +59,7 @@ extension PageSource {
       waiting { nt_touch(page + (pages <= windowPages ? pages &- 1 : 0) &* pageSize) }
     }
     if pages > 1, !isCold { probeOrRequest(run: run.first, pages: pages) }
-    guard nt_crc32c(0, page, run.length) == run.crc else { throw .corrupt(page: run.first, reason: .checksum) }
+    try run.verify(page)
     verified.insert(run: run.first, value: page)
   }
 }

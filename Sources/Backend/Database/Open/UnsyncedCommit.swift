@@ -23,13 +23,17 @@ struct UnsyncedCommit {
       // Transaction numbers are never used again, so any checkpoint of a later writer is newer than an older page.
       guard let page = try? read(UInt64(offset), metaSize).baseAddress,
         Meta.statedTransaction(page) > checkpoint.transaction || mutant(.olderUnsyncedCommitUsed),
+        (try? Meta.statedPageSize(page)) == geometry.pageSize,
         let meta = try? Meta(decoding: page, fileSize: fileSize), meta.storeID == checkpoint.storeID
       else { continue }
       metas.append(meta)
     }
     for meta in metas.sorted(by: { $0.transaction > $1.transaction }) {
+      // If it builds on a later checkpoint, whose meta page is lost, it may have reused any page of this one.
+      let sharesPages = meta.checkpoint <= checkpoint.checkpoint || mutant(.lostCheckpointIgnored)
       var commit = UnsyncedCommit(
-        meta: meta, live: checkpointed, added: Bitmap(count: Int(meta.pages)), geometry: geometry)
+        meta: meta, live: sharesPages ? checkpointed : Bitmap(), added: Bitmap(count: Int(meta.pages)),
+        geometry: geometry)
       if (try? commit.compare(with: checkpoint, read)) != nil { return commit }
     }
     return nil
@@ -37,7 +41,7 @@ struct UnsyncedCommit {
 
   /// Turns `live` from the checkpoint's pages into the commit's. Throws unless the commit is complete.
   private mutating func compare(with checkpoint: Meta, _ read: FileReader) throws(DatabaseError) {
-    live.grow(to: Int(meta.pages))
+    live.grow(to: Int(max(meta.pages, checkpoint.pages)))
     let layout = meta.layout(pageSize: geometry.pageSize)
     var shared = Bitmap(count: live.count)
     var pending = Self.roots(of: meta)
@@ -62,7 +66,7 @@ struct UnsyncedCommit {
       guard let pages = try? pages(of: reference, in: checkpoint), live.contains(pages.lowerBound),
         !shared.contains(pages.lowerBound)
       else { continue }
-      for page in pages { live.remove(page) }
+      for page in pages.prefix(while: live.contains) { live.remove(page) }
       pending += (try? children(of: reference, read)) ?? []
     }
     for (index, word) in added.bits.enumerated() { live.insert(word, word: index) }

@@ -1,6 +1,5 @@
 // Storing and freeing the values that are too long for a leaf.
 
-import CNeedletail
 import Glibc
 
 extension WriteBatch {
@@ -12,7 +11,7 @@ extension WriteBatch {
   /// Allocates an overflow run, whose value `fill` writes.
   func storeInRun(length: Int, fill: (UnsafeMutableRawPointer) -> Void) throws(DatabaseError) -> OverflowReference {
     guard length <= valueMax else { throw .valueLength(length, maximum: valueMax) }
-    var run = OverflowReference(first: 0, crc: 0, length: length, born: transaction)
+    var run = OverflowReference(first: 0, checksum: 0, length: length, born: transaction)
     let pages = run.pages(shift: geometry.shift)
     // Memory first, so that the file does not grow for a value that fails.
     let memory = try allocateValue(pages: pages)
@@ -23,7 +22,7 @@ extension WriteBatch {
     memset(memory + length, 0, pages * geometry.pageSize - length)
     scratch.addOverflow(run.first, .init(memory: memory, pages: pages, valueLength: length))
     fill(memory)
-    run.crc = nt_crc32c(0, memory, length)
+    run.checksum = ValueChecksum.of(memory, length)
     return run
   }
 

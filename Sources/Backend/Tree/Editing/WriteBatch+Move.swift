@@ -100,6 +100,10 @@ extension WriteBatch {
       if let run = try cursor.overflow, run.first & dirtyBit == 0,
         Int(run.first) + run.pages(shift: geometry.shift) > Int(end)
       {
+        // The copy gets a new checksum. The disk may have lost the run since this process wrote or verified it.
+        if let value = try source.overflowValue(run).baseAddress, !mutant(.movedValuesUnchecked) {
+          try run.verify(value)
+        }
         keys.append(try [UInt8](cursor.key))
         bytes += run.length
       }
