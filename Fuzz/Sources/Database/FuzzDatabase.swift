@@ -167,6 +167,6 @@ struct DatabaseUser {
     let bytes = UnsafeRawBufferPointer(start: database.store.base + page * Moments.pageSize, count: Moments.pageSize)
     _ = PageDump.text(bytes, number: UInt64(page), showsAll: true)
     let meta = UnsafeRawBufferPointer(start: database.store.base, count: metaSize)
-    _ = MetaDump.text(meta, slot: 0, fileBytes: database.store.size)
+    _ = MetaDump.text(meta, name: "meta page", fileBytes: database.store.size)
   }
 }

@@ -1,7 +1,6 @@
 // A sound database at some moments of its life, and ways to spoil its file: fields set, pages of other moments or other
 // places, the end cut off. Checksums are made right again afterwards, so that what is behind them is reached.
 
-import CNeedletail
 import Glibc
 
 @testable import NeedletailBackend
@@ -10,7 +9,7 @@ import Glibc
 enum Moments {
   static let pageSize = 512
 
-  /// Closed after a checkpoint each. Nobody writes to these.
+  /// Closed after a checkpoint each, and the last also after unsynced commits. Nobody writes to these.
   static let all: [SimulatedPageStore] = {
     let store = SimulatedPageStore(capacity: 4 << 20)
     var moments: [SimulatedPageStore] = []
@@ -19,6 +18,7 @@ enum Moments {
         let database = try Database(store: store, path: "fuzz", options: options)
         for batch in 0..<3 { try database.write { try edit($0, life * 3 + batch) } }
         try database.checkpoint()
+        for round in 12..<14 where life == 3 { try database.update(.published) { try edit($0.batch, round) } }
         let report = try database.check()
         precondition(report.isClean)
         database.close()
@@ -33,7 +33,7 @@ enum Moments {
   static var options: DatabaseOptions {
     var options = DatabaseOptions()
     options.pageSize = pageSize
-    options.readersMax = 4
+    (options.readersMax, options.syncInterval) = (4, nil)
     return options
   }
 
@@ -97,7 +97,7 @@ struct Damage {
       let from = input.byte() & 3 == 0 ? Int(input.number(2)) % 1024 : page
       guard (from + 1) * pageSize <= Int(other.size) else { return }
       bytes = other.bytes(at: from * pageSize, count: pageSize)
-      if page >= 16 { put(&bytes, 4, UInt64(page), 4) }
+      if !FileLayout(pageSize: pageSize).isReserved(page) { put(&bytes, 4, UInt64(page), 4) }
     default:
       if at == 0 { try? store.truncate(to: UInt64(page * pageSize + at)) }
       return
@@ -113,20 +113,11 @@ struct Damage {
 
   func seal() {
     let pageSize = Moments.pageSize
+    // No tree reaches the bitmap pages.
     for page in changed where (page + 1) * pageSize <= Int(store.size) {
-      if page * pageSize < 2 * metaSize { continue }
-      let start = store.base + page * pageSize
-      let isRun = PageHeader(start).type == PageType.overflow.rawValue
-      write(
-        isRun ? PageHeader(start).overflowChecksum : PageHeader(start).checksum(pageSize: pageSize), page * pageSize)
+      let header = PageHeader(store.base + page * pageSize)
+      if header.type == PageType.bitmap.rawValue { store.set(header.checksum(pageSize: pageSize), at: page * pageSize) }
     }
-    for meta in [0, metaSize] where meta + metaSize <= Int(store.size) {
-      guard changed.contains(where: { meta..<meta + metaSize ~= $0 * pageSize }) else { continue }
-      write(nt_crc32c(0, store.base + meta, metaSize - 4), meta + metaSize - 4)
-    }
-  }
-
-  private func write(_ checksum: UInt32, _ offset: Int) {
-    store.damage((0..<4).map { UInt8(truncatingIfNeeded: checksum >> (8 * $0)) }, at: offset)
+    store.reseal(pageSize: pageSize)
   }
 }

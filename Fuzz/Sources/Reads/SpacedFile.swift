@@ -20,11 +20,10 @@ struct SpacedFile: @unchecked Sendable {
   private(set) var store = SimulatedPageStore(capacity: 4 << 20)
   private var leaves: [Int] = []
   private var branches: [Int] = []
-  /// The offsets of the bytes that the overflow runs can hold.
-  private var runs: [Range<Int>] = []
 
   private init() {
     do { for root in try load() { spread(below: root) } } catch { preconditionFailure("no database: \(error)") }
+    store.reseal(pageSize: Self.pageSize)
   }
 
   /// Returns the roots.
@@ -55,11 +54,6 @@ struct SpacedFile: @unchecked Sendable {
       edit(place, copying: child) { MutablePageHeader($0).setID(PageID(place)) }
       edit(id) { BranchEditor($0, pageSize: Self.pageSize).setChild(i, PageID(place)) }
       leaves.append(place)
-      let leaf = LeafPage(page(place))
-      for run in (0..<leaf.count).compactMap({ leaf.overflow(at: leaf.recordOffset($0, count: leaf.count)) }) {
-        let start = Int(run.first) * Self.pageSize
-        runs.append(start + headerSize..<start + PageHeader(page(Int(run.first))).upper * Self.pageSize)
-      }
     }
   }
 
@@ -89,6 +83,7 @@ struct SpacedFile: @unchecked Sendable {
       ])
       copy.edit(id) { $0.setU16(offset, value) }
     }
+    copy.store.reseal(pageSize: Self.pageSize)
     return copy
   }
 
@@ -102,7 +97,7 @@ struct SpacedFile: @unchecked Sendable {
       number % Self.pageSize, number % headerSize, LeafPage.tagOffset(i),
       LeafPage.slotOffset(i, count: leaf.count), LeafPage.depthOffset(i, count: leaf.count),
       LeafPage.byteOffset(i, count: leaf.count),
-      record, record + 2, leaf.valueOffset(record) + number % 16,
+      record, record + 2, leaf.valueOffset(record) + number % overflowReferenceSize,
     ])
   }
 
@@ -111,8 +106,8 @@ struct SpacedFile: @unchecked Sendable {
     guard let start = bytes.baseAddress.map({ $0 - store.base }) else { return false }
     // An empty value may begin at its page's end.
     let (id, end) = ((start - 1) / Self.pageSize, start + bytes.count)
-    return runs.contains { $0.lowerBound <= start && end <= $0.upperBound }
-      || PageHeader(page(id)).kind == PageHeader.kind(level: 0) && end <= (id + 1) * Self.pageSize
+    return PageHeader(page(id)).kind == PageHeader.kind(level: 0) && end <= (id + 1) * Self.pageSize
+      || runs.contains { $0.lowerBound <= start && end <= $0.upperBound }
   }
 
   /// Without the sanitizer, this only runs `body`.
@@ -129,19 +124,24 @@ struct SpacedFile: @unchecked Sendable {
   private static let poison = unsafeBitCast(dlsym(nil, "__asan_poison_memory_region"), to: Mark?.self)
   private static let unpoison = unsafeBitCast(dlsym(nil, "__asan_unpoison_memory_region"), to: Mark?.self)
 
-  /// A forged reference may lead into a gap, whose page must then be read.
-  private var referencedPages: Set<Int> {
-    var found: Set<Int> = []
-    for leaf in leaves.map({ LeafPage(page($0)) }) where leaf.isWellFormed(pageSize: Self.pageSize) {
-      for i in 0..<leaf.count {
+  /// The bytes of the file that the leaves refer to, whether or not their references are forged.
+  private var runs: [Range<Int>] {
+    leaves.map { LeafPage(page($0)) }.filter { $0.isWellFormed(pageSize: Self.pageSize) }.flatMap { leaf in
+      (0..<leaf.count).compactMap { i -> Range<Int>? in
         let record = leaf.recordOffset(i, count: leaf.count)
         guard record <= Self.pageSize - 4, record + leaf.recordLength(record) <= Self.pageSize,
           let run = leaf.overflow(at: record)
-        else { continue }
-        // The miss meter samples the pages of a run.
-        found.formUnion(Int(run.first)...Int(run.first) + Int(min(run.length, store.size)) / Self.pageSize + 1)
+        else { return nil }
+        let start = Int(run.first) * Self.pageSize
+        return (start..<start + run.length).clamped(to: 0..<Int(store.size))
       }
     }
+  }
+
+  /// A forged reference may lead into a gap, whose page must then be read.
+  private var referencedPages: Set<Int> {
+    // The miss meter samples the pages of a run.
+    var found = Set(runs.flatMap { $0.lowerBound / Self.pageSize...$0.upperBound / Self.pageSize })
     // The fast descent checks only that the heads and children lie inside the page.
     for branch in branches.map({ BranchPage(page($0)) }) where branch.count * 13 + 128 <= Self.pageSize {
       found.formUnion((0...branch.count).map { Int(branch.child($0)) })
