@@ -13,6 +13,8 @@ struct UnsyncedState {
   var transaction: UInt64 = 0
   /// The page that the next commit writes.
   var slot = 0
+  /// Kept between commits, so that they allocate nothing for the page.
+  var trees: [(name: String, root: TreeRoot)] = []
   /// The pages of a recovered commit that its checkpoint lacks, until `settle` has saved them.
   var recovered: Bitmap?
 }
@@ -35,7 +37,10 @@ extension Database {
       checkpoint: writer.checkpoints.number, transaction: batch.transaction, pages: UInt64(space.pages),
       storeID: storeID)
     (meta.firstWide, meta.words) = (space.layout.firstWide, batch.words)
-    meta.trees = batch.catalog.roots.indices.map { (batch.catalog.names[$0], batch.catalog.roots[$0]) }
+    swap(&meta.trees, &writer.unsynced.trees)
+    defer { swap(&meta.trees, &writer.unsynced.trees) }
+    meta.trees.removeAll(keepingCapacity: true)
+    for i in batch.catalog.roots.indices { meta.trees.append((batch.catalog.names[i], batch.catalog.roots[i])) }
     try meta.withPage(at: unsyncedMetaOffset(writer.unsynced.slot), pageSize: geometry.pageSize) {
       (page) throws(DatabaseError) in
       sealed.runs.append(page)
