@@ -1,6 +1,7 @@
 // Commits without a sync. `CrashTests` kills their writer and cuts the power at every operation.
 
 import Foundation
+import NeedletailThreads
 import Testing
 
 @testable import NeedletailBackend
@@ -9,6 +10,7 @@ import Testing
 struct UnsyncedCommitTests {
   private let store = SimulatedPageStore()
   private let database: Database
+  private let warnings = Guarded<[String]>([])
 
   /// A checkpoint has generation 1, and an unsynced commit generation 2.
   init() throws {
@@ -21,6 +23,7 @@ struct UnsyncedCommitTests {
   private func open(_ image: SimulatedPageStore, readOnly: Bool = true) throws -> Database {
     var options = options(pageSize: 512)
     options.readOnly = readOnly
+    options.warn = { [warnings] text in warnings.withLock { $0.append(text) } }
     let database = try Database(store: image, path: "image", options: options)
     try database.expectSound()
     return database
@@ -32,6 +35,7 @@ struct UnsyncedCommitTests {
     try database.write(generations: 3...5, .published)
     let image = store.processCrash()
     #expect(try open(image).generation == 5 && image.operations == 0 && syncs == 0)
+    #expect(warnings.withLock { $0.isEmpty })
   }
 
   @Test func aWriteOfTheMetaPageThatIsCutOffLeavesThePreviousCommit() throws {
@@ -70,6 +74,7 @@ struct UnsyncedCommitTests {
       let image = store.processCrash()
       image.damage(before.bytes(at: page * 512, count: 512), at: page * 512)
       #expect(try open(image).generation == 3, "page \(page)")
+      #expect(warnings.withLock { $0.popLast() }?.contains("unsynced commits are ignored") == true)
     }
   }
 

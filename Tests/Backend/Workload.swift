@@ -27,6 +27,7 @@ func options(pageSize: Int, spills: Bool = false) -> DatabaseOptions {
   options.readersMax = 16
   // Tests run their own checkpoints.
   options.syncInterval = nil
+  options.warn = { _ in }
   return options
 }
 

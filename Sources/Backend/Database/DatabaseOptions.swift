@@ -76,8 +76,8 @@ public struct DatabaseOptions: Sendable {
     printWarning("\(what): \(error)")
   }
   /// Called if a shared read-only open cannot use the `-shm` file, and so excludes writers. Also called, once, if the path
-  /// comes to name a file that does not open, or if a read-only open has to copy a file of an earlier release. The
-  /// default prints to standard error.
+  /// comes to name a file that does not open, if a read-only open has to copy a file of an earlier release, or if an open
+  /// ignores unsynced commits that are incomplete. The default prints to standard error.
   public var warn: @Sendable (String) -> Void = { printWarning($0) }
   /// Whether a file of an older version is converted, or copied for a reader. If false, opening it throws `oldFormat`.
   package var converts = true

@@ -182,6 +182,7 @@ package struct PageDump {
       }
       line("  \(hex(UInt32(row)).suffix(4))  \(digits.joined(separator: " "))")
     }
+    if !showsAll { line("  … (\(pageSize) bytes)") }
   }
 
   /// Formats bytes as text or hexadecimal digits. Appends their count if they are truncated.

@@ -41,7 +41,9 @@ package final class Salvage {
       var free = FreeSpace(geometry: geometry, pages: 0, firstWide: found.meta.firstWide)
       var unsynced: UnsyncedCommit?
       if (try? Database.loadBitmap(&free, found.meta, area: found.slot, reader.read)) != nil {
-        unsynced = .newest(after: found.meta, reaching: free.live, geometry, fileSize: store.size, reader.read)
+        unsynced = .newest(after: found.meta, reaching: free.live, geometry, fileSize: store.size, reader.read) {
+          DatabaseOptions().warn("\(path): \($0)")
+        }
       }
       meta = unsynced?.meta ?? found.meta
       self.reader = reader

@@ -128,7 +128,9 @@ struct TreeChecker {
     }
     guard header.checksum(pageSize: geometry.pageSize) == header.crc else { return problem(id, .checksum) }
     // The references in an older version lead to pages that have been freed or reused.
-    guard header.crc == expected.checksum else { return problem(id, .stale, "of transaction \(header.transaction)") }
+    guard header.crc == expected.checksum else {
+      return problem(id, .stale, "the page found is from transaction \(header.transaction)")
+    }
     if header.tree != tree { problem(id, .kind, "page of tree \(header.tree) in tree \(tree)") }
     if header.transaction > expected.transaction {
       problem(id, .transaction, "\(header.transaction) under \(expected.transaction)")

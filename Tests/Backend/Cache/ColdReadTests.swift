@@ -1,4 +1,5 @@
 // Reads of files that are not in the page cache. The tests count requests, faults and bytes.
+import CNeedletail
 import Foundation
 import Testing
 
@@ -203,8 +204,7 @@ import Testing
         try #require(tree.root.level == 2 && root.count > 16)
         tree.source.meter?.follow(.init(branches: 8))
         #expect(7 * 4_096..<16 * 4_096 ~= bytesRead { tree.source.requestSiblings(of: 11, in: root) })
-        let reads = (8...16).map { i in bytesRead { blackHole(tree.source.address(root.child(i)).load(as: UInt8.self)) }
-        }
+        let reads = (8...16).map { i in bytesRead { nt_touch(tree.source.address(root.child(i))) } }
         #expect(reads.indices.filter { reads[$0] > 0 } == [3, 8])
       }
     }

@@ -68,6 +68,7 @@ extension Database {
     if opened.isOtherMetaInvalid, mode.isSoleWriter, !mutant(.olderCheckpointTrusted) {
       try verifyFallbackCheckpoint()
     }
+    opened.warning.map(options.warn)
     if let participant = readers.participant, participant.isFirst { exportCheckpoint(to: participant) }
     readers.follower?.expectCopyUp()
     if mode.isReadOnly { writer.latch = .readOnly }

@@ -16,6 +16,8 @@ extension Database {
     /// of `checkpoint` may have been reused.
     var isOtherMetaInvalid = false
     var unsynced: UnsyncedCommit?
+    /// For `DatabaseOptions.warn`.
+    var warning: String?
 
     /// The state that the database opens at. `free` belongs to it.
     var meta: Meta { unsynced?.meta ?? checkpoint }
@@ -141,7 +143,10 @@ extension Database {
     var free = emptySpace(after: meta)
     try loadBitmap(&free, meta, area: slot, store.read)
     let isOtherMetaInvalid = try isOtherMetaInvalid(meta, slot: slot, store: store, free: free, path: path)
-    let unsynced = UnsyncedCommit.newest(after: meta, reaching: free.live, geometry, fileSize: store.size, store.read)
+    var warning: String?
+    let unsynced = UnsyncedCommit.newest(after: meta, reaching: free.live, geometry, fileSize: store.size, store.read) {
+      warning = "\(path): \($0)"
+    }
     if let unsynced {
       free = emptySpace(after: unsynced.meta)
       guard free.extend(to: Int(unsynced.meta.pages), liveWord: unsynced.live.word) else {
@@ -151,7 +156,7 @@ extension Database {
     free.extend(to: Int(min(store.size >> geometry.shift, UInt64(dirtyBit))))
     return Recovered(
       checkpoint: meta, slot: slot, geometry: geometry, free: free, isOtherMetaInvalid: isOtherMetaInvalid,
-      unsynced: unsynced)
+      unsynced: unsynced, warning: warning)
   }
 
   /// Whether the other meta page is invalid, as a torn write could leave it. Throws if it has a correct checksum and

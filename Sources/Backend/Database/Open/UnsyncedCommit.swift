@@ -12,10 +12,11 @@ struct UnsyncedCommit {
   private let geometry: PageGeometry
 
   /// The newest complete commit after `checkpoint`, which reaches the pages in `checkpointed`. It reads only the pages in
-  /// which the two differ, and writes nothing.
+  /// which the two differ, and writes nothing. `warn` is told if the newest one is incomplete.
   static func newest(
     after checkpoint: Meta, reaching checkpointed: Bitmap, _ geometry: PageGeometry, fileSize: UInt64,
-    _ read: FileReader
+    _ read: FileReader,
+    warn: (String) -> Void
   ) -> UnsyncedCommit? {
     var metas: [Meta] = []
     for slot in 0...1 {
@@ -28,13 +29,20 @@ struct UnsyncedCommit {
       else { continue }
       metas.append(meta)
     }
-    for meta in metas.sorted(by: { $0.transaction > $1.transaction }) {
+    for (i, meta) in metas.sorted(by: { $0.transaction > $1.transaction }).enumerated() {
       // If it builds on a later checkpoint, whose meta page is lost, it may have reused any page of this one.
       let sharesPages = meta.checkpoint <= checkpoint.checkpoint || mutant(.lostCheckpointIgnored)
       var commit = UnsyncedCommit(
         meta: meta, live: sharesPages ? checkpointed : Bitmap(), added: Bitmap(count: Int(meta.pages)),
         geometry: geometry)
-      if (try? commit.compare(with: checkpoint, read)) != nil { return commit }
+      do throws(DatabaseError) {
+        try commit.compare(with: checkpoint, read)
+        return commit
+      } catch {
+        guard i == 0 else { continue }
+        warn(
+          "the latest unsynced commits are ignored, because they are incomplete, as after a power failure (\(error))")
+      }
     }
     return nil
   }
