@@ -1,4 +1,4 @@
-// A program that ends syncs what it published, though nobody closed the database.
+// A program that ends without closing its database syncs what it has published.
 
 import Foundation
 import NeedletailBackend
