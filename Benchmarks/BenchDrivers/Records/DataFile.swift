@@ -225,6 +225,10 @@ final class DataFile {
   /// A server's snapshot gives its live keys, and the backup of an embedded database all of its trees.
   private func parseSnapshot() throws {
     let reader = try SnapshotReader(path)
+    guard !reader.header.hasCompressedTrees else {
+      throw SnapshotError.library(
+        "the snapshot has compressed trees: back up a copy that needletail db compact --decompress has made")
+    }
     reader.canAllocate = canAllocate
     let (names, isServer) = (reader.header.trees.map(\.name), reader.header.words[StoreWord.format] != 0)
     var (lastTree, isWanted) = (-1, false)

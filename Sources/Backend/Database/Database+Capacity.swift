@@ -1,7 +1,7 @@
 // The limits that the C API checks and reports.
 
 extension Database {
-  package static func isValidTreeName(_ name: String) -> Bool { isTreeName(name) }
+  package static func isValidTreeName(_ name: String) -> Bool { isTreeName(name) && !CompressedName.isReserved(name) }
 
   /// The size beyond which the file cannot grow.
   package var fileBytesMax: UInt64 { store.capacity }

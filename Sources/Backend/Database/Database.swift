@@ -55,6 +55,7 @@ public final class Database: @unchecked Sendable {
   /// The latest statistics, without those of the readers.
   let noted = Guarded(DatabaseStatistics())
   let batch: WriteBatch
+  let dictionaries = DictionaryCache()
   /// Whether `migrate` has accepted the file's migrations.
   package let hasMigrated = Atomic(false)
 

@@ -34,6 +34,8 @@
   case outOfMemory(bytes: Int, limit: String)
   /// A page is corrupt. No wrong data was returned, and the rest of the database remains usable.
   case corrupt(page: UInt32, reason: CorruptionReason)
+  /// A value of a compressed tree, or its dictionary, is damaged. No wrong data was returned.
+  case undecodable(tree: String)
   /// The file has no usable meta page.
   case noValidMeta(path: String, detail: String)
   /// The file is not a Needletail database.
@@ -86,12 +88,14 @@
   case readersFull(maximum: Int)
   /// The number of trees has reached its limit.
   case treesFull(maximum: Int)
-  /// A tree's name is empty or too long.
+  /// A tree's name is empty, too long or reserved.
   case treeName(String)
   /// The new name for a tree is that of an existing one.
   case treeExists(String)
   /// The snapshot has no tree of that name.
   case noSuchTree(String)
+  /// The tree is compressed, and this call cannot decode its values.
+  case compressedTree(String)
   /// A write batch was used after its update ended.
   case batchClosed
   /// The database was closed.
@@ -115,6 +119,9 @@ extension DatabaseError: CustomStringConvertible {
     case .outOfMemory(let bytes, let limit):
       "cannot allocate \(bytes) bytes within \(limit): raise that limit, or use smaller values and transactions"
     case .corrupt(let page, let reason): "page \(page) is corrupt: \(reason.rawValue)"
+    case .undecodable(let tree):
+      "the compressed tree \(tree.debugDescription) has a corrupt value or dictionary: restore a backup, or save the other "
+        + "values with needletail db backup --skip-damaged"
     case .noValidMeta(let path, let detail): "\(path): no valid meta page: \(detail)"
     case .notADatabase(let path): "\(path) is not a Needletail database"
     case .unsupportedVersion(let found, let supported):
@@ -160,7 +167,14 @@ extension DatabaseError: CustomStringConvertible {
       "too many readers (the limit is \(maximum)): release unused readers, or raise `DatabaseOptions.readersMax`"
     case .treesFull(let maximum): "too many trees (the limit is \(maximum))"
     case .treeExists(let name): "a tree named \(name.debugDescription) exists already: choose another name"
-    case .treeName(let name): "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
+    case .treeName(let name) where CompressedName.isReserved(name):
+      "invalid tree name \(name.debugDescription): names that end with the bytes 00 01 7A are reserved for compressed trees"
+    case .treeName(let name):
+      "invalid tree name length \(name.utf8.count): expected 1 to \(treeNameMax) bytes"
+        + (isTreeName(name) ? ", or 3 fewer for a compressed tree" : "")
+    case .compressedTree(let name):
+      "the tree \(name.debugDescription) is compressed, so its values are not views of the file: use it as a `Table`, or "
+        + "make a plain copy with needletail db compact --decompress"
     case .noSuchTree(let name): "there is no tree named \"\(name)\""
     case .batchClosed: "the write batch was used outside its write call"
     case .closed: "the database is closed"

@@ -8,6 +8,7 @@ import Glibc
 package final class Salvage {
   /// A skipped subtree or entry, with the entry count that its parent records.
   package struct Loss: Sendable, Equatable {
+    /// 0 for the values of a compressed tree that cannot be decoded.
     package var page: UInt32
     package var tree: String
     package var entries: UInt64
@@ -25,6 +26,14 @@ package final class Salvage {
   private let reader: DirectReader
   private var tree = 0
   private var lastKey: [UInt8] = []
+
+  /// Counts a value whose page is intact, but which cannot be decoded.
+  package func noteUndecodable(in tree: String) {
+    if losses.last?.page != 0 || losses.last?.tree != tree {
+      losses.append(Loss(page: 0, tree: tree, entries: 0, why: "the values or their dictionary are corrupt"))
+    }
+    losses[losses.count - 1].entries += 1
+  }
 
   /// The file must have no writer. Throws `inUse`, `noValidMeta`, `notADatabase` or `io`.
   package init(_ path: String) throws(DatabaseError) {

@@ -23,8 +23,14 @@ public struct TreeStatistics: Sendable, Equatable {
   public var branchBytes: UInt64 = 0
   /// The total length of all keys in bytes, before prefix compression.
   public var keyBytes: UInt64 = 0
-  /// The total length of all values in bytes.
+  /// The total length of all values in bytes, as they are stored.
   public var valueBytes: UInt64 = 0
+  /// Whether the tree compresses its values.
+  public var isCompressed = false
+  /// The total length of all values in bytes, as a program reads them.
+  public var uncompressedValueBytes: UInt64 = 0
+  /// The total size of a compressed tree's dictionaries in bytes. `overflowPages` includes them.
+  public var dictionaryBytes: UInt64 = 0
 
   /// The total number of pages in the tree.
   public var pages: UInt64 { leafPages + branchPages + overflowPages }
@@ -32,7 +38,7 @@ public struct TreeStatistics: Sendable, Equatable {
 
 extension Database {
   /// Returns the statistics of every tree in the newest published state, in the order of `treeNames`. O(pages): it
-  /// reads every leaf and branch page.
+  /// reads every leaf and branch page, and the values of compressed trees.
   ///
   /// Trees beyond the first 48 share pages. A shared page counts towards the tree that owns its first entry, and pages
   /// that hold tree names count towards the first of these trees. Throws `corrupt`, `readersFull`, `closed` or `forked`.
@@ -54,7 +60,7 @@ extension Database {
       all.append(result)
     }
     if let tree = view.containerTree, tree.root.page != 0 { all += try PackedStatistics(tree).all }
-    return all
+    return try all.map(view.completing).compactMap { $0 }
   }
 }
 

@@ -2,7 +2,7 @@
 // have passed, so that `NeedletailTables` checks each only once. What a record means is up to that module.
 
 /// Maps a table's name to its record.
-let keyTypesTree = "needletail.key-types"
+package let keyTypesTree = "needletail.key-types"
 
 /// Throws if a key type does not fit a table's entries and its record.
 package typealias KeyTypeCheck = (TreeSlice, _ record: String?) throws -> Void
@@ -36,7 +36,7 @@ private struct TreeMarks {
 }
 
 extension TreeSlice {
-  fileprivate var place: TreePlace { TreePlace(id: view.id, packedID: packedID) }
+  var place: TreePlace { TreePlace(id: view.id, packedID: packedID) }
 
   fileprivate func record(of table: String) throws(DatabaseError) -> String? {
     try table.withNameBytes { (name) throws(DatabaseError) in try get(name).map { String(decoding: $0, as: UTF8.self) }

@@ -110,7 +110,13 @@ extension TreeView {
 
 /// Finding, creating and dropping named trees, packed or not.
 extension WriteBatch {
-  func place(named name: String) throws(DatabaseError) -> TreePlace? {
+  /// Nil unless the batch has a plain tree of that name. Throws `treeName` for the stored name of a compressed one.
+  @inline(__always) func place(named name: String) throws(DatabaseError) -> TreePlace? {
+    if _slowPath(CompressedName.isReserved(name)) { throw .treeName(name) }
+    return try storedPlace(named: name)
+  }
+
+  func storedPlace(named name: String) throws(DatabaseError) -> TreePlace? {
     if let tree = tree(named: name) { return TreePlace(id: tree, packedID: 0) }
     guard catalog.hasContainer, let packedID = try view(containerTree).packedID(named: name) else { return nil }
     return TreePlace(id: containerTree, packedID: packedID)
@@ -120,11 +126,23 @@ extension WriteBatch {
     TreeSlice(view: try view(place.id), packedID: place.packedID)
   }
 
-  /// Creates the tree if it does not exist.
+  /// Creates a plain tree if the name is free. Throws `compressedTree`.
   func openPlace(_ name: String) throws(DatabaseError) -> TreePlace {
     guard isOpen else { throw .batchClosed }
     if let place = try place(named: name) { return place }
-    guard isTreeName(name) else { throw .treeName(name) }
+    guard try locate(name) == nil else { throw .compressedTree(name) }
+    try checkName(name, isCompressed: false)
+    return try openStoredPlace(name)
+  }
+
+  func checkName(_ name: String, isCompressed: Bool) throws(DatabaseError) {
+    guard Database.isValidTreeName(name), !isCompressed || isTreeName(name + CompressedName.suffix) else {
+      throw .treeName(name)
+    }
+  }
+
+  func openStoredPlace(_ name: String) throws(DatabaseError) -> TreePlace {
+    if let place = try storedPlace(named: name) { return place }
     catalog.noteNewHandle()
     if catalog.canHaveRoot(for: name) { return TreePlace(id: try openTree(name), packedID: 0) }
     // Count this as an edit, so that open cursors seek again. The new entries move those of the other packed trees.
@@ -148,9 +166,9 @@ extension WriteBatch {
     }
   }
 
-  /// Returns false if the tree does not exist.
+  /// Takes a stored name. Returns false if the tree does not exist.
   func dropPlace(_ name: String) throws(DatabaseError) -> Bool {
-    guard let place = try place(named: name) else { return false }
+    guard let place = try storedPlace(named: name) else { return false }
     catalog.invalidateHandles()
     if place.packedID == 0 { return try dropTree(named: name) }
     _ = try deleteAll(place)

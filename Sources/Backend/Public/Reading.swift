@@ -15,7 +15,7 @@ public struct Reader: ~Copyable {
 
   deinit {
     // On a path that never returns, Swift 6.3 destroys the reader before its transaction.
-    if place.pointee.phase == .reading { place.pointee.phase = .orphaned } else { ReaderState.free(place) }
+    if place.pointee.phase != .idle { place.pointee.phase = .orphaned } else { ReaderState.free(place) }
   }
 
   /// Begins a read transaction on the newest published state. The transaction ends when it goes out of scope.
@@ -44,6 +44,8 @@ public struct Reader: ~Copyable {
 struct ReaderState: ~Copyable {
   enum Phase {
     case idle, reading
+    /// Reading, and the transaction has used a compressed tree.
+    case decoding
     /// The `Reader` is gone, so its open transaction frees the state.
     case orphaned
   }
@@ -59,8 +61,17 @@ struct ReaderState: ~Copyable {
   var keyTypes = CheckedKeyTypes()
   var keyPool = KeyPool()
   var phase = Phase.idle
+  var compressed = CompressedTrees()
 
   deinit { keyPool.abandon() }
+
+  /// Ends a transaction whose phase is not `reading`.
+  @inline(never) fileprivate static func end(_ place: UnsafeMutablePointer<ReaderState>) {
+    guard place.pointee.phase == .decoding else { return free(place) }
+    place.pointee.compressed.trim()
+    place.pointee.phase = .idle
+    place.pointee.handle.unpin()
+  }
 
   /// Frees the state of a `Reader`.
   @inline(never) fileprivate static func free(_ place: UnsafeMutablePointer<ReaderState>) {
@@ -131,7 +142,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 
   deinit {
     place.pointee.keyPool.endTransaction()
-    guard _fastPath(place.pointee.phase == .reading) else { return ReaderState.free(place) }
+    guard _fastPath(place.pointee.phase == .reading) else { return ReaderState.end(place) }
     place.pointee.phase = .idle
     place.pointee.handle.unpin()
   }
@@ -142,7 +153,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   /// Returns the tree with the given name, without locking or allocating. O(1) for the first 48 trees, O(log n) for the
   /// others.
   ///
-  /// Throws `noSuchTree`, `closed` if the database was closed before this snapshot began, or `forked`.
+  /// Throws `noSuchTree`, `compressedTree`, `closed` if the database was closed before this snapshot began, or `forked`.
   /// Throws `replaced` if another file has replaced the database: close it, and open it again.
   @_lifetime(borrow self)
   public func tree(_ name: String) throws(DatabaseError) -> Tree {
@@ -155,7 +166,9 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
 
   @_lifetime(borrow self)
   @inline(never) private func findTree(_ name: String) throws(DatabaseError) -> Tree {
-    guard let slice = try slice(named: name) else { throw .noSuchTree(name) }
+    guard let slice = try slice(named: name) else {
+      throw try compressedTree(named: name) == nil ? .noSuchTree(name) : .compressedTree(name)
+    }
     if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, keyType: nil, in: snapshot) }
     let pool = place.pointee.keyPool
     guard slice.packedID == 0 else {
@@ -164,17 +177,19 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
     return _overrideLifetime(Tree(view: slice.view, keyPool: pool), borrowing: self)
   }
 
-  /// A get for `NeedletailTables`, in which a missing tree is empty.
+  /// A get for `NeedletailTables`, in which a missing tree is empty. A decoded value is valid until the next one.
   package func get(
     _ key: UnsafeRawBufferPointer, inTree name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck
   ) throws -> UnsafeRawBufferPointer? {
     guard place.pointee.home.isHere, let known = place.pointee.known.view(name, keyType: keyType, in: snapshot) else {
-      return try findSlice(name, keyType: keyType, check)?.get(key)
+      if let slice = try findSlice(name, keyType: keyType, check) { return try slice.get(key) }
+      guard let tree = try compressedTree(named: name, keyType: keyType, check) else { return nil }
+      return try tree.pointee.slice.get(key).map { try tree.pointee.decode($0) }
     }
     return try known.get(key)
   }
 
-  /// As `tree`, but nil for a missing tree, and without counting a packed tree's entries. Calls `check` unless the key type
+  /// As `tree`, but nil for a missing or compressed tree, and without counting a packed tree's entries. Calls `check` unless the key type
   /// has passed it before.
   package func slice(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws -> TreeSlice? {
     guard place.pointee.home.isHere, let known = place.pointee.known.view(name, keyType: keyType, in: snapshot) else {
@@ -188,18 +203,36 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   {
     guard let slice = try slice(named: name) else { return nil }
     if _slowPath(!place.pointee.keyTypes.contains(keyType, slice, in: snapshot)) {
-      try checkKeyType(keyType, name, check)
+      try checkKeyType(keyType, name, slice, check)
     }
     if slice.packedID == 0 { place.pointee.known.keep(slice.view, name, keyType: keyType, in: snapshot) }
     return slice
   }
 
-  @inline(never) private func checkKeyType(_ keyType: ObjectIdentifier, _ name: String, _ check: KeyTypeCheck) throws {
+  /// As `slice`, for a compressed tree.
+  @inline(never) package func compressedTree(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws
+    -> CompressedPointer?
+  {
+    guard let tree = try compressedTree(named: name) else { return nil }
+    if _slowPath(!place.pointee.keyTypes.contains(keyType, tree.pointee.slice, in: snapshot)) {
+      try checkKeyType(keyType, name, tree.pointee.slice, check)
+    }
+    return tree
+  }
+
+  private func compressedTree(named name: String) throws(DatabaseError) -> CompressedPointer? {
+    let view = try view()
+    if place.pointee.phase == .reading { place.pointee.phase = .decoding }
+    return try name.withNameBytes { (name) throws(DatabaseError) in
+      try place.pointee.compressed.find(name, in: view, of: place.pointee.database)
+    }
+  }
+
+  @inline(never)
+  private func checkKeyType(_ keyType: ObjectIdentifier, _ name: String, _ slice: TreeSlice, _ check: KeyTypeCheck) throws {
     let view = try view()
     try place.pointee.keyTypes.enter(view)
-    guard let slice = try view.slice(named: name), !place.pointee.keyTypes.contains(keyType, slice, in: snapshot) else {
-      return
-    }
+    guard !place.pointee.keyTypes.contains(keyType, slice, in: snapshot) else { return }
     try check(slice, try view.keyTypeRecord(of: name))
     place.pointee.keyTypes.insert(keyType, slice)
   }
@@ -221,7 +254,7 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
     return try view.allTreeNames().filter { $0 != keyTypesTree }
   }
 
-  @inline(__always) private func view() throws(DatabaseError) -> SnapshotView {
+  @inline(__always) package func view() throws(DatabaseError) -> SnapshotView {
     guard place.pointee.home.isHere else { throw .forked }
     return place.pointee.handle.view(of: snapshot)
   }

@@ -20,9 +20,11 @@ extension WriteBatch {
   }
 
   func removeTree(_ name: String) throws(DatabaseError) -> Bool {
-    guard let place = try place(named: name) else { return false }
-    _ = try edit(isDeletion: true) { () throws(DatabaseError) in try dropPlace(name) }
+    guard let (place, isCompressed) = try locate(name) else { return false }
+    let stored = isCompressed ? name + CompressedName.suffix : name
+    _ = try edit(isDeletion: true) { () throws(DatabaseError) in try dropPlace(stored) }
     keyTypes.forget(place)
+    if isCompressed { try removeDictionaries(of: name) }
     try setKeyTypeRecord(nil, of: name)
     return true
   }
@@ -81,6 +83,7 @@ extension WriteBatch {
   func deleteAll(in place: TreePlace, named name: String) throws(DatabaseError) -> UInt64 {
     let count = try edit(isDeletion: true) { () throws(DatabaseError) in try deleteAll(place) }
     try setKeyTypeRecord(nil, of: name)
+    if try locate(name)?.isCompressed == true { try resetDictionaries(of: name) }
     return count
   }
 }

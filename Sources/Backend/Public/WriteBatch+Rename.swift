@@ -4,23 +4,19 @@ extension WriteBatch {
   /// Returns false if the tree does not exist.
   func renameTree(_ name: String, to newName: String) throws(DatabaseError) -> Bool {
     try beginEdit()
-    guard isTreeName(newName) else { throw .treeName(newName) }
-    guard let place = try place(named: name) else { return false }
-    guard try self.place(named: newName) == nil else { throw .treeExists(newName) }
+    let found = try locate(name)
+    try checkName(newName, isCompressed: found?.isCompressed == true)
+    guard let (place, isCompressed) = found else { return false }
+    guard try locate(newName) == nil else { throw .treeExists(newName) }
     try recordKeyType(in: place)
     let record = try keyTypeRecord(of: name)
     keyTypes.forget(place)
     catalog.invalidateHandles()
     if !mutant(.abandonedRenameKept) { catalog.noteNewHandle() }
     do throws(DatabaseError) {
-      if place.packedID != 0 {
-        try renamePacked(place.packedID, from: name, to: newName)
-      } else if catalog.canRename(place.id, to: newName) {
-        setName(newName, Int(place.id.raw))
-      } else {
-        try copyEntries(of: place.id, to: try findOrCreateTree(newName))
-        _ = try dropPlace(name)
-      }
+      let suffix = isCompressed ? CompressedName.suffix : ""
+      try rename(place, from: name + suffix, to: newName + suffix)
+      if isCompressed { try removeDictionaries(of: name, to: newName) }
       try setKeyTypeRecord(nil, of: name)
       try setKeyTypeRecord(record, of: newName)
     } catch {
@@ -30,6 +26,18 @@ extension WriteBatch {
     }
     try spillIfNeeded()
     return true
+  }
+
+  /// Takes stored names.
+  private func rename(_ place: TreePlace, from name: String, to newName: String) throws(DatabaseError) {
+    if place.packedID != 0 {
+      try renamePacked(place.packedID, from: name, to: newName)
+    } else if catalog.canRename(place.id, to: newName) {
+      setName(newName, Int(place.id.raw))
+    } else {
+      try copyEntries(of: place.id, to: try openStoredPlace(newName))
+      _ = try dropPlace(name)
+    }
   }
 
   /// An edit invalidates the cursor, so the entries pass through memory, in parts of about 256 KiB.

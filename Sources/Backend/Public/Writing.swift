@@ -29,7 +29,7 @@ public struct Update: ~Copyable, ~Escapable {
   /// Returns the tree with the given name, and creates it if it does not exist.
   ///
   /// The first 48 trees with names of up to 31 bytes are the fastest. Throws `treeName` unless the name has 1 to 32,768
-  /// bytes.
+  /// bytes, and `compressedTree`.
   public func tree(_ name: String) throws(DatabaseError) -> TreeName {
     let place = try batch.findOrCreateTree(name)
     return TreeName(name: name, place: place, treeSlotGeneration: batch.catalog.generation)
@@ -164,32 +164,75 @@ public struct Update: ~Copyable, ~Escapable {
   }
 }
 
-/// For `NeedletailTables`, whose reads and deletions must not create a tree.
+/// For `NeedletailTables` and the commands, which also use compressed trees. Their reads and deletions must not create a tree.
 extension Update {
   /// Changes with every edit. A `TreeSlice` and its cursors are valid until then.
   package var edits: UInt64 { batch.edits }
 
+  /// The values of a compressed tree need `putValue` and `value(of:in:)`.
   package func existingTree(_ name: String) throws(DatabaseError) -> TreeName? {
-    try batch.place(named: name).map { TreeName(name: name, place: $0, treeSlotGeneration: batch.catalog.generation) }
+    try batch.locate(name).map {
+      TreeName(name: name, place: $0.place, isCompressed: $0.isCompressed, treeSlotGeneration: batch.catalog.generation)
+    }
+  }
+
+  /// As `existingTree`, but creates a missing tree.
+  package func anyTree(_ name: String, createsCompressed: Bool = false) throws(DatabaseError) -> TreeName {
+    if createsCompressed, try batch.locate(name) == nil { try batch.createCompressedTree(name) }
+    if let tree = try existingTree(name) { return tree }
+    return try tree(name)
+  }
+
+  /// `put` or `append` for a tree of either form.
+  @inline(__always) package func putValue(_ key: RawSpan, _ value: RawSpan, in tree: TreeName, appends: Bool = false)
+    throws(DatabaseError)
+  {
+    guard _slowPath(tree.isCompressed) else { return appends ? try append(key, value, in: tree) : try put(key, value, in: tree) }
+    guard let compressed = try compressedTree(named: tree.name) else { throw .noSuchTree(tree.name) }
+    try batch.put(key.withUnsafeBytes { $0 }, value.withUnsafeBytes { $0 }, in: compressed, appends: appends)
+  }
+
+  /// `get` for a tree of either form.
+  package func value(of key: RawSpan, in tree: TreeName) throws(DatabaseError) -> [UInt8]? {
+    guard let stored = try get(key, in: tree) else { return nil }
+    guard tree.isCompressed, let compressed = try compressedTree(named: tree.name) else { return stored }
+    return try stored.span.bytes.withUnsafeBytes { (stored) throws(DatabaseError) in
+      try Allocation.array(of: compressed.pointee.decode(stored))
+    }
+  }
+
+  /// Valid until the next edit.
+  package func compressedTree(named name: String) throws(DatabaseError) -> CompressedPointer? {
+    try batch.compressedTree(named: name)
+  }
+
+  /// Returns false unless the tree is compressed and empty.
+  @discardableResult package func train(emptyTree name: String, on sample: TrainingSample) throws(DatabaseError) -> Bool {
+    try batch.train(emptyTree: name, on: sample)
   }
 
   /// If `upper` is nil, the range includes the tree's last key.
   package func delete(lower: UnsafeRawBufferPointer, upper: UnsafeRawBufferPointer?, in tree: TreeName)
     throws(DatabaseError) -> UInt64
   {
-    try batch.delete(from: lower, to: upper, in: batch.place(of: tree))
+    let place = try batch.place(of: tree)
+    let count = try batch.delete(from: lower, to: upper, in: place)
+    if tree.isCompressed, count > 0, try batch.slice(place).count() == 0 { try batch.resetDictionaries(of: tree.name) }
+    return count
   }
 
   package var hasMigrated: Bool { batch.allocator.hasMigrated.load(ordering: .relaxed) }
 
-  /// The tree's entries, after `checkKeyType` for a read.
+  /// The tree's stored entries, after `checkKeyType` for a read.
   @inline(__always)
-  package func slice(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws -> TreeSlice? {
-    guard let place = try batch.place(named: name) else { return nil }
+  package func slice(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws
+    -> (slice: TreeSlice, isCompressed: Bool)?
+  {
+    guard let (place, isCompressed) = try batch.locate(name) else { return nil }
     if batch.keyTypes.isDue(keyType, .read, in: place) {
       try batch.checkKeyType(keyType, .read, name, place, check, describe: nil)
     }
-    return try batch.slice(place)
+    return (try batch.slice(place), isCompressed)
   }
 
   package func mustCheck(keyType: ObjectIdentifier, for use: KeyUse, in tree: TreeName) -> Bool {
@@ -210,6 +253,8 @@ extension Update {
 public struct TreeName: Sendable {
   let name: String
   let place: TreePlace
+  /// Never set in a handle of the public API.
+  var isCompressed = false
   /// The value of `TreeCatalog.generation` when `place` was found.
   let treeSlotGeneration: UInt64
 }
@@ -218,8 +263,15 @@ extension WriteBatch {
   /// Resolves the handle, by name if a slot may have been reassigned since it was created.
   @inline(__always) func place(of tree: TreeName) throws(DatabaseError) -> TreePlace {
     if _fastPath(tree.treeSlotGeneration == catalog.generation) { return tree.place }
-    guard let place = try place(named: tree.name) else { throw .noSuchTree(tree.name) }
-    return place
+    return try findAgain(tree)
+  }
+
+  @inline(never) private func findAgain(_ tree: TreeName) throws(DatabaseError) -> TreePlace {
+    guard let found = try locate(tree.name) else { throw .noSuchTree(tree.name) }
+    guard found.isCompressed == tree.isCompressed else {
+      throw found.isCompressed ? .compressedTree(tree.name) : .noSuchTree(tree.name)
+    }
+    return found.place
   }
 
   func cursor(_ tree: TreeName) throws(DatabaseError) -> EntryCursor {

@@ -101,3 +101,31 @@ package enum Allocation {
     return .outOfMemory(bytes: bytes, limit: MemoryLimit.data == nil ? "the system's memory" : "`ulimit -d`")
   }
 }
+
+/// Memory for one long key or decoded value at a time. Trivial: its owner calls `free`.
+package struct ScratchBuffer {
+  private var memory: UnsafeMutableRawPointer?
+  private var capacity = 0
+
+  package init() {}
+
+  /// Returns memory that replaces the previous result.
+  @inline(__always) mutating func room(bytes: Int) throws(DatabaseError) -> UnsafeMutableRawBufferPointer {
+    if _slowPath(bytes > capacity) { try grow(to: bytes) }
+    return .init(start: memory, count: bytes)
+  }
+
+  @inline(never) private mutating func grow(to bytes: Int) throws(DatabaseError) {
+    free()
+    (memory, capacity) = (try Allocation.heap(bytes), bytes)
+  }
+
+  /// Frees the memory if it is too large to keep between transactions.
+  @inline(__always) package mutating func trim() { if _slowPath(capacity > 1 << 20) { free() } }
+
+  @inline(__always) package mutating func free() {
+    guard let memory else { return }
+    Glibc.free(memory)
+    self = ScratchBuffer()
+  }
+}

@@ -39,11 +39,16 @@ import NeedletailBackend
   status { () throws(Failure) in
     let transaction = try TransactionPointer(checking: txn)
     let key = try key.asKey()
-    let slice = try transaction.slice(of: transaction.tree(tree))
+    let tree = transaction.tree(tree)
+    let slice = try transaction.slice(of: tree)
     guard let value else {
       return try engine { () throws(DatabaseError) in try slice.pointee.contains(key) } ? NT_OK : NT_NOT_FOUND
     }
-    return deliver(try engine { () throws(DatabaseError) in try slice.pointee.get(key) }, value)
+    let found = try engine { () throws(DatabaseError) -> UnsafeRawBufferPointer? in
+      guard let stored = try slice.pointee.get(key) else { return nil }
+      return try transaction.decoder(of: tree)?.pointee.decode(stored) ?? stored
+    }
+    return deliver(found, value)
   }
 }
 
@@ -59,18 +64,42 @@ import NeedletailBackend
 ) -> Int32 {
   status { () throws(Failure) in
     let transaction = try TransactionPointer(checking: txn)
-    // No process has room for larger arrays.
-    guard 0..<(1 << 43) ~= count else { throw .invalid("invalid number of keys \(UInt(bitPattern: count))") }
-    let slice = try transaction.slice(of: transaction.tree(tree))
+    try checkCount(count, of: "keys")
+    let tree = transaction.tree(tree)
+    let slice = try transaction.slice(of: tree)
     guard count > 0 else { return NT_OK }
     guard let keys, let values else { throw .null }
     var first = 0
     while first < count {
       let some = min(slice.pointee.batchSize(warm: groupMax), count - first)
-      try getGroup(UnsafeBufferPointer(start: keys + first, count: some), slice, values + first)
+      do throws(Failure) {
+        try getGroup(UnsafeBufferPointer(start: keys + first, count: some), slice, values + first)
+      } catch {
+        // They may be codes.
+        values.update(repeating: nt_bytes(), count: first)
+        throw error
+      }
       first += some
     }
+    if let decoder = transaction.decoder(of: tree) { try decode(.init(start: values, count: count), decoder) }
     return NT_OK
+  }
+}
+
+/// After all lookups, because a key may be a value of the previous call.
+@inline(never) private func decode(_ values: UnsafeMutableBufferPointer<nt_bytes>, _ decoder: CompressedPointer)
+  throws(Failure)
+{
+  do throws(DatabaseError) {
+    try decoder.pointee.decode(count: values.count) { i in
+      values[i].data.map { UnsafeRawBufferPointer(start: $0, count: values[i].size) }
+    } deliver: {
+      values[$0] = nt_bytes($1)
+    }
+  } catch {
+    // The rest are still codes.
+    values.update(repeating: nt_bytes())
+    throw Failure(error)
   }
 }
 
@@ -102,13 +131,16 @@ private func getGroup(
     let flags = try Flags(flags, allowed: NT_NO_OVERWRITE | NT_APPEND)
     let (key, value) = (try key.asKey(), try value.asValue())
     let write = try transaction.beginEdit()
-    let known = try transaction.place(of: transaction.tree(tree), write)
+    let tree = transaction.tree(tree)
+    var (known, compressed) = (transaction.cachedPlace(of: tree, write), CompressedPointer?.none)
+    if _slowPath(known == nil) { (known, compressed) = (try transaction.findPlace(of: tree, write), transaction.decoder(of: tree)) }
     return try engine { () throws(DatabaseError) in
       if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).contains(key) {
         return NT_EXISTS
       }
       try transaction.withStable(key) { (key) throws(DatabaseError) in
         try transaction.withStable(value, movableMax: write.leafValueMax) { (value) throws(DatabaseError) in
+          if let compressed { return try write.put(key, value, in: compressed, appends: flags.hasAny(NT_APPEND)) }
           let place = if let known { known } else { try write.createTree(TreeRegistry.defaultName, spills: false) }
           if flags.hasAny(NT_APPEND) {
             try write.append(key, value, in: place)

@@ -34,36 +34,79 @@ private func openTree(
   tree.pointee = nil
   let transaction = try TransactionPointer(checking: txn)
   try transaction.checkHasTrees()
-  let creates = try Flags(flags, allowed: NT_CREATE).hasAny(NT_CREATE)
-  if transaction.isReading, let known = knownTree(name, in: transaction), (try? transaction.slice(of: known)) != nil {
+  let flags = try Flags(flags, allowed: NT_CREATE | NT_COMPRESSED)
+  let accepts = flags.hasAny(NT_COMPRESSED) || transaction.pointee.defaultTree.pointee.acceptsCompressed
+  if transaction.isReading, let known = knownTree(name, accepts, in: transaction), (try? transaction.slice(of: known)) != nil {
     tree.pointee = OpaquePointer(known)
     return true
   }
   let text = if let name { String(validating: name, as: UTF8.self) } else { Optional(TreeRegistry.defaultName) }
   guard let name = text else { throw .invalid("the tree name is not valid UTF-8") }
   guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
-  if try !exists(name, in: transaction) {
+  if try !exists(name, accepts, in: transaction) {
     let isDefault = name == TreeRegistry.defaultName
-    if creates, !(isDefault && transaction.isReading) {
+    if flags.hasAny(NT_CREATE), !(isDefault && transaction.isReading) {
       let write = try transaction.beginEdit()
-      _ = try engine { () throws(DatabaseError) in try write.createTree(name) }
+      try engine { () throws(DatabaseError) in
+        if flags.hasAny(NT_COMPRESSED) { try write.createCompressedTree(name) } else { _ = try write.createTree(name) }
+      }
     } else if !isDefault {
       return false
     }
   }
-  tree.pointee = transaction.pointee.owner.pointee.trees.handle(named: name)
+  tree.pointee = OpaquePointer(transaction.pointee.owner.pointee.trees.handle(named: name, acceptsCompressed: accepts))
   return true
 }
 
-private func knownTree(_ name: UnsafeRawBufferPointer?, in transaction: TransactionPointer) -> TreePointer? {
-  guard let name else { return transaction.pointee.defaultTree }
-  return transaction.pointee.owner.pointee.trees.known(name)
+private func knownTree(_ name: UnsafeRawBufferPointer?, _ acceptsCompressed: Bool, in transaction: TransactionPointer)
+  -> TreePointer?
+{
+  let name = name ?? transaction.pointee.defaultTree.pointee.utf8
+  return transaction.pointee.owner.pointee.trees.known(name, acceptsCompressed: acceptsCompressed)
 }
 
-private func exists(_ name: String, in transaction: TransactionPointer) throws(Failure) -> Bool {
-  try engine { () throws(DatabaseError) in
+private func exists(_ name: String, _ acceptsCompressed: Bool, in transaction: TransactionPointer) throws(Failure) -> Bool {
+  let isPlain = try engine { () throws(DatabaseError) in
     if let write = transaction.pointee.write { return try write.place(named: name) != nil }
     return try transaction.pointee.snapshot?.slice(named: name) != nil
+  }
+  if isPlain { return true }
+  return try name.withNameBytes { (name) throws(Failure) in try transaction.findCompressed(name, accepts: acceptsCompressed) }
+    != nil
+}
+
+@c @implementation public func nt_tree_is_compressed(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ isCompressed: UnsafeMutablePointer<Int32>?
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    guard let isCompressed else { throw .null }
+    let tree = transaction.tree(tree)
+    _ = try transaction.slice(of: tree)
+    isCompressed.pointee = transaction.decoder(of: tree) == nil ? 0 : 1
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_tree_train(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ count: Int, _ values: UnsafePointer<nt_bytes>?, _ totalBytes: UInt64
+) -> Int32 {
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    let write = try transaction.beginEdit()
+    let tree = transaction.tree(tree)
+    _ = try transaction.place(of: tree, write)
+    try checkCount(count, of: "values")
+    guard values != nil || count == 0 else { throw .null }
+    let values = UnsafeBufferPointer(start: values, count: count)
+    for value in values { _ = try value.asValue() }
+    let isTrained = try engine { () throws(DatabaseError) in
+      var sample = try TrainingSample(count: count) { .init(start: values[$0].data, count: values[$0].size) }
+      sample.totalBytes = totalBytes
+      return try write.train(emptyTree: tree.pointee.name, on: sample)
+    }
+    guard isTrained else { throw .invalid("nt_tree_train needs a compressed tree without entries") }
+    return NT_OK
   }
 }
 
@@ -117,7 +160,7 @@ private func listTrees<Name>(
     }
     let array = cArray(all.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }, as: element)
     transaction.pointee.names?.deallocate()
-    transaction.pointee.names = UnsafeMutableRawPointer(array)
+    (transaction.pointee.names, transaction.pointee.hasResults) = (UnsafeMutableRawPointer(array), true)
     (names.pointee, count.pointee) = (UnsafePointer(array), all.count)
     return NT_OK
   }
@@ -148,8 +191,13 @@ private func cArray<Name>(_ strings: [String], as element: (UnsafeRawBufferPoint
     let transaction = try TransactionPointer(checking: txn)
     guard let stats else { throw .null }
     try checkSize(of: stats)
-    let slice = try transaction.slice(of: transaction.tree(tree))
-    let found = try engine { () throws(DatabaseError) in try slice.pointee.statistics() }
+    let tree = transaction.tree(tree)
+    let slice = try transaction.slice(of: tree)
+    let found = try engine { () throws(DatabaseError) in
+      var found = try slice.pointee.statistics()
+      try transaction.decoder(of: tree)?.pointee.addDictionaries(to: &found)
+      return found
+    }
     stats.pointee = nt_tree_stats(
       size: UInt32(MemoryLayout<nt_tree_stats>.size), depth: UInt32(clamping: found.levels), entries: found.entries,
       branch_pages: found.branchPages, leaf_pages: found.leafPages, overflow_pages: found.overflowPages)

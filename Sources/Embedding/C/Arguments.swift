@@ -52,3 +52,8 @@ func checkSize<Structure>(of structure: UnsafePointer<Structure>) throws(Failure
   }
   return size
 }
+
+/// Checks the length of a caller's array. No process has room for a larger one.
+@inline(__always) func checkCount(_ count: Int, of what: StaticString) throws(Failure) {
+  guard 0..<(1 << 43) ~= count else { throw .invalid("invalid number of \(what) \(UInt(bitPattern: count))") }
+}

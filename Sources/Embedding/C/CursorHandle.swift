@@ -34,7 +34,13 @@ struct CursorHandle: ~Copyable {
   /// The cursor is on an entry in an open read transaction, so a step needs no further checks.
   var canStep = false
   var scan = Scan.absent
+  /// `scan` is not absent, or `decoder` is set. One test of both keeps the other cursors fast.
+  var isUnusual = false
   var expectedCount = 0
+  /// Set in a compressed tree. It is as stale as `entries`.
+  var decoder: CompressedPointer?
+  /// Holds the decoded value.
+  var decoded = ScratchBuffer()
   /// The current key while `position` is `atKey`. It lies in `keyCopy` in a write transaction, and otherwise in the
   /// engine's cursor.
   var key = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -51,6 +57,7 @@ extension CursorPointer {
     let slice = try transaction.slice(of: tree)
     let cursor = transaction.pointee.spareCursor.take() ?? allocate(transaction.pointee.home, tree, slice)
     cursor.pointee.entries.reset(to: slice)
+    if let decoder = transaction.decoder(of: tree) { (cursor.pointee.decoder, cursor.pointee.isUnusual) = (decoder, true) }
     (cursor.pointee.transaction, cursor.pointee.tree) = (transaction, tree)
     (cursor.pointee.edits, cursor.pointee.position) = (transaction.pointee.edits, .new)
     (cursor.pointee.previous, cursor.pointee.next) = (nil, transaction.pointee.cursors)
@@ -83,12 +90,17 @@ extension CursorPointer {
       return destroy()
     }
     pointee.entries.trim()
-    endScan()
+    if _slowPath(pointee.isUnusual) {
+      pointee.decoder = nil
+      pointee.decoded.trim()
+      endScan()
+    }
     transaction.pointee.spareCursor = self
   }
 
   func destroy() {
     pointee.keyCopy.deallocate()
+    pointee.decoded.free()
     deinitialize(count: 1).deallocate()
   }
 
@@ -109,15 +121,14 @@ extension CursorPointer {
   }
 
   @inline(__always) func expect(_ count: Int) {
-    endScan()
+    if _slowPath(pointee.isUnusual) { endScan() }
     guard count > 0, pointee.entries.isCold else { return }
-    (pointee.scan, pointee.expectedCount, pointee.canStep) = (.expected, count, false)
+    (pointee.scan, pointee.expectedCount, pointee.canStep, pointee.isUnusual) = (.expected, count, false, true)
   }
 
   @inline(__always) private func endScan() {
-    guard _slowPath(pointee.scan != .absent) else { return }
-    pointee.scan = .absent
-    pointee.entries.forgetRequest()
+    if pointee.scan != .absent { pointee.entries.forgetRequest() }
+    (pointee.scan, pointee.isUnusual) = (.absent, pointee.decoder != nil)
   }
 
   /// Begins, continues or ends the stated scan before a move.
@@ -153,9 +164,37 @@ extension CursorPointer {
     let isStale = pointee.edits != transaction.pointee.edits
     pointee.canStep = false
     if _slowPath(isStale) { try renew(in: transaction) }
-    if _slowPath(pointee.scan != .absent) {
-      try followScan(operation, target: target, readsValues: value != nil, in: transaction)
+    if _slowPath(pointee.isUnusual) {
+      return try performUnusual(operation, target: target, group: group, isStale: isStale, in: transaction, value: value)
     }
+    return try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value)
+  }
+
+  @inline(never) private func performUnusual(
+    _ operation: Int, target: UnsafeRawBufferPointer, group: Int?, isStale: Bool, in transaction: TransactionPointer,
+    value: UnsafeMutablePointer<nt_bytes>?
+  ) throws(Failure) -> Bool {
+    if pointee.scan != .absent { try followScan(operation, target: target, readsValues: value != nil, in: transaction) }
+    guard let decoder = pointee.decoder else {
+      return try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value)
+    }
+    // A fast step would return the codes, and so would `value` after an error.
+    defer { pointee.canStep = false }
+    var stored = nt_bytes()
+    let isOnEntry = try withUnsafeMutablePointer(to: &stored) { (stored) throws(Failure) in
+      try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value == nil ? nil : stored)
+    }
+    guard isOnEntry, let value else { return isOnEntry }
+    value.pointee = try engine { () throws(DatabaseError) in
+      nt_bytes(try decoder.pointee.decode(.init(start: stored.data, count: stored.size), into: &pointee.decoded))
+    }
+    return true
+  }
+
+  @inline(__always) private func perform(
+    _ operation: Int, target: UnsafeRawBufferPointer, group: Int?, isStale: Bool, in transaction: TransactionPointer,
+    stored value: UnsafeMutablePointer<nt_bytes>?
+  ) throws(Failure) -> Bool {
     do throws(DatabaseError) {
       pointee.edits = .max
       if operation == NT_CURRENT {
@@ -198,6 +237,8 @@ extension CursorPointer {
     guard pointee.position == .atKey, let place = try transaction.place(of: pointee.tree, write),
       try engine({ () throws(DatabaseError) in try write.delete(pointee.key, in: place) })
     else { return false }
+    // An earlier edit may have replaced the tree with one of the other form.
+    guard transaction.decoder(of: pointee.tree) == pointee.decoder else { return true }
     if write.moveToLastEdit(&pointee.entries, in: place) { pointee.edits = transaction.pointee.edits }
     return true
   }
@@ -205,6 +246,8 @@ extension CursorPointer {
   @inline(never) private func renew(in transaction: TransactionPointer) throws(Failure) {
     let slice = try transaction.slice(of: pointee.tree)
     pointee.entries.reset(to: slice)
+    pointee.decoder = transaction.decoder(of: pointee.tree)
+    pointee.isUnusual = pointee.decoder != nil || pointee.scan != .absent
   }
 
   private enum Landing {

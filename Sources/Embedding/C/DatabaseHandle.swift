@@ -24,11 +24,11 @@ struct DatabaseHandle: ~Copyable {
 }
 
 extension DatabasePointer {
-  static func make(_ database: Database, isReadOnly: Bool, local: UnsafeMutablePointer<LocalSource>? = nil)
+  static func make(_ database: Database, isReadOnly: Bool, acceptsCompressed: Bool = false, local: UnsafeMutablePointer<LocalSource>? = nil)
     -> DatabasePointer
   {
     let handle = allocate(capacity: 1)
-    let trees = TreeRegistry(owner: handle)
+    let trees = TreeRegistry(owner: handle, acceptsCompressed: acceptsCompressed)
     let writer = TransactionPointer.make(
       owner: handle, home: database.home, defaultTree: trees.defaultTree, reader: nil)
     handle.initialize(

@@ -48,7 +48,7 @@ struct Failure: Error {
         "no space left for \(bytes) bytes: free disk space, end long read transactions, or raise max_bytes or `ulimit -v`"
       )
     case .treesFull: self.init(NT_NO_SPACE, error.description)
-    case .corrupt, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
+    case .corrupt, .undecodable, .noValidMeta, .notADatabase: self.init(NT_CORRUPT, error.description)
     case .unsupportedVersion, .oldFormat: self.init(NT_VERSION, error.description)
     case .cannotConvert(_, _, let code), .cannotCopy(_, _, let code):
       // Callers take ENOTSUP for a file that cannot be shared, and ENOENT for one that a writer has yet to create.
@@ -64,6 +64,11 @@ struct Failure: Error {
       self.init(
         NT_READERS_FULL,
         "too many read transactions (the limit is \(maximum)) or reader processes (3584)")
+    case .compressedTree(let name):
+      self.init(
+        NT_INVALID,
+        "the tree \(name.debugDescription) is compressed, so its values last for a shorter time: open it with NT_COMPRESSED, "
+          + "or make a plain copy with needletail db compact --decompress")
     case .noSuchTree: self.init(NT_NOT_FOUND, error.description)
     case .batchClosed, .closed: self.init(NT_CLOSED, error.description)
     }

@@ -20,11 +20,14 @@ struct Transaction: ~Copyable {
   var spareCursor: CursorPointer?
   /// The result of `nt_tree_names`, in one allocation.
   var names: UnsafeMutableRawPointer?
+  /// Whether `names` or a decoded value may have to be freed.
+  var hasResults = false
 
   // Read transactions.
   let pooled: PooledReader?
   let reader: ReaderHandle?
   var snapshot: SnapshotView?
+  var compressedTrees = CompressedTrees()
 
   // The write transaction.
   var write: OpenWrite?
@@ -78,7 +81,13 @@ extension TransactionPointer {
   /// Frees what lasts only as long as the transaction.
   @inline(__always) func releaseResults() {
     while let cursor = pointee.cursors { cursor.detach() }
+    if _slowPath(pointee.hasResults) { freeResults() }
+  }
+
+  @inline(never) private func freeResults() {
     pointee.names.take()?.deallocate()
+    pointee.compressedTrees.trim()
+    pointee.hasResults = false
   }
 
   // MARK: Trees
@@ -107,6 +116,11 @@ extension TransactionPointer {
     return UnsafePointer(pointee.trees.slices + index)
   }
 
+  /// What decodes the values of the last `slice` or `place`, which was that of `tree`. Nil if they are plain.
+  @inline(__always) func decoder(of tree: TreePointer) -> CompressedPointer? {
+    pointee.trees.entries[pointee.trees.index(of: tree)].compressed
+  }
+
   /// Returns its index in the cache.
   @inline(never) private func findSlice(of tree: TreePointer) throws(Failure) -> Int {
     if let write = pointee.write {
@@ -115,31 +129,71 @@ extension TransactionPointer {
       pointee.trees.slices[0] = try engine { () throws(DatabaseError) in try write.slice(place) }
       return 0
     }
+    let index = pointee.trees.index(of: tree)
+    guard pointee.trees.entries[index].compressedIn == pointee.id, pointee.trees.entries[index].tree == tree else {
+      return try findInSnapshot(tree)
+    }
+    pointee.hasResults = true
+    return index
+  }
+
+  @inline(never) private func findInSnapshot(_ tree: TreePointer) throws(Failure) -> Int {
     try checkOwner(of: tree)
     try checkHasTrees()
     guard let snapshot = pointee.snapshot else { throw .ended }
-    let found = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.utf8) }
-    guard found != nil || tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
+    let plain = try engine { () throws(DatabaseError) in try snapshot.slice(named: tree.pointee.utf8) }
+    let compressed = plain == nil ? try compressedTree(tree) : nil
     let index = pointee.trees.claim(for: tree)
-    pointee.trees.slices[index] = found ?? snapshot.emptySlice
+    pointee.trees.slices[index] = plain ?? compressed?.pointee.slice ?? snapshot.emptySlice
+    pointee.trees.entries[index].compressed = compressed
     // The next transaction must not inherit the effect of `nt_txn_check_entries`.
-    if !snapshot.checksEntries { pointee.trees.entries[index].transaction = pointee.id }
+    guard !snapshot.checksEntries else { return index }
+    if compressed == nil {
+      pointee.trees.entries[index].transaction = pointee.id
+    } else {
+      pointee.trees.entries[index].compressedIn = pointee.id
+    }
     return index
   }
 
   /// Nil for the default tree before it is written.
-  func place(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
+  @inline(__always) func place(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
+    if let place = cachedPlace(of: tree, write) { place } else { try findPlace(of: tree, write) }
+  }
+
+  /// Only that of a plain tree is cached.
+  @inline(__always) func cachedPlace(of tree: TreePointer, _ write: OpenWrite) -> TreePlace? {
     let cached = pointee.trees.entries + pointee.trees.index(of: tree)
-    let version = write.treeSlotGeneration
-    if cached.pointee.tree == tree, cached.pointee.version == version { return cached.pointee.place }
+    return cached.pointee.tree == tree && cached.pointee.version == write.treeSlotGeneration ? cached.pointee.place : nil
+  }
+
+  @inline(never) func findPlace(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
     try checkOwner(of: tree)
-    guard let place = try engine({ () throws(DatabaseError) in try write.place(named: tree.pointee.name) }) else {
-      guard tree == pointee.defaultTree else { throw Failure(.noSuchTree(tree.pointee.name)) }
-      return nil
-    }
+    let plain = try engine { () throws(DatabaseError) in try write.place(named: tree.pointee.name) }
+    let compressed = plain == nil ? try compressedTree(tree) : nil
     let index = pointee.trees.claim(for: tree)
-    pointee.trees.entries[index] = TreeCache.Entry(tree: tree, version: version, place: place)
-    return place
+    pointee.trees.entries[index] = .init(tree: tree, version: write.treeSlotGeneration, place: plain, compressed: compressed)
+    return plain ?? compressed?.pointee.place
+  }
+
+  /// For a name that no plain tree has. Nil for the default tree before it is written.
+  private func compressedTree(_ tree: TreePointer) throws(Failure) -> CompressedPointer? {
+    let found = try findCompressed(tree.pointee.utf8, accepts: tree.pointee.acceptsCompressed)
+    guard found != nil || tree.pointee.name == TreeRegistry.defaultName else { throw Failure(.noSuchTree(tree.pointee.name)) }
+    return found
+  }
+
+  /// Throws if there is such a tree, unless the caller `accepts` it.
+  func findCompressed(_ name: UnsafeRawBufferPointer, accepts: Bool) throws(Failure) -> CompressedPointer? {
+    let found = try engine { () throws(DatabaseError) -> CompressedPointer? in
+      if let write = pointee.write { return try write.compressedTree(named: name) }
+      guard let snapshot = pointee.snapshot else { return nil }
+      return try pointee.compressedTrees.find(name, in: snapshot, of: pointee.owner.pointee.database)
+    }
+    guard let found else { return nil }
+    guard accepts else { throw Failure(.compressedTree(String(decoding: name, as: UTF8.self))) }
+    pointee.hasResults = true
+    return found
   }
 
   private func checkOwner(of tree: TreePointer) throws(Failure) {

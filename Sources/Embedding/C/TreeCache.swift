@@ -14,6 +14,10 @@ struct TreeCache {
     /// A write transaction caches `place`, which is valid while `OpenWrite.treeSlotGeneration` equals this value.
     var version: UInt64 = 0
     var place: TreePlace?
+    /// Nil for a plain tree.
+    var compressed: CompressedPointer?
+    /// Takes the place of `transaction` for a compressed tree, so that the usual get misses the entry.
+    var compressedIn = UInt64.max
   }
 
   let entries: UnsafeMutablePointer<Entry>

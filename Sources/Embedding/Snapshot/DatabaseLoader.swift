@@ -57,6 +57,11 @@ package final class DatabaseLoader {
     if bytes.count >= Self.batchBytes || entries.count >= Self.batchEntries { try flush() }
   }
 
+  /// Loads entries in any other way.
+  func update(_ body: (borrowing Update) throws -> Void) throws(SnapshotError) {
+    try converting { try database.update(.published, body) }
+  }
+
   /// Stores the user words, makes the file durable, and gives it its final name.
   package func finish(words: [UInt64]) throws(SnapshotError) {
     try flush()
@@ -95,12 +100,12 @@ package final class DatabaseLoader {
   }
 
   private func write(_ body: (WriteBatch) throws(DatabaseError) -> Void) throws(SnapshotError) {
-    do {
-      try database.write { batch in try body(batch) }
-    } catch let error as DatabaseError {
-      throw .database(error)
-    } catch {
-      throw .library("\(error)")
-    }
+    try converting { try database.write { batch in try body(batch) } }
+  }
+}
+
+func converting<R>(_ body: () throws -> R) throws(SnapshotError) -> R {
+  do { return try body() } catch {
+    throw (error as? DatabaseError).map { .database($0) } ?? error as? SnapshotError ?? .library("\(error)")
   }
 }

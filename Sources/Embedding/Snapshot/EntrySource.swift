@@ -40,14 +40,17 @@ package final class PinnedEntries: EntrySource {
   package init(_ database: Database, checksPath: Bool = true, closesDatabase: Bool = false) throws(DatabaseError) {
     let reader = try database.makeReader()
     let view = checksPath ? reader.pinAtPath() : reader.pin()
+    var header = SnapshotHeader(
+      storeID: database.identifier, transaction: view.transaction, pageSize: database.pageSize, words: view.words,
+      trees: view.treeNames.enumerated().map { .init(name: $1, entries: view.tree(TreeID(UInt8($0))).count) })
     do { try view.checkOpen() } catch {
       reader.free()
       throw error
     }
     (self.database, self.closesDatabase, self.reader, self.view) = (database, closesDatabase, reader, view)
-    header = SnapshotHeader(
-      storeID: database.identifier, transaction: view.transaction, pageSize: database.pageSize, words: view.words,
-      trees: view.treeNames.enumerated().map { .init(name: $1, entries: view.tree(TreeID(UInt8($0))).count) })
+    // A corrupt page of names must not stop a check. It stops a copy when that reaches it.
+    if (try? view.hasCompressedTrees()) != false { header.format = SnapshotHeader.newestFormat }
+    self.header = header
   }
 
   deinit { close() }
@@ -67,6 +70,11 @@ package final class PinnedEntries: EntrySource {
   }
 
   package func check() throws(DatabaseError) -> CheckReport { try database.check() }
+
+  /// Decodes the values of all compressed trees.
+  package func checkValues() throws {
+    for name in try view.allTreeNames() where try view.isCompressed(name) { try view.forEachEntry(of: name) { _, _ in } }
+  }
 
   package func close() {
     guard let reader = reader.take() else { return }
@@ -99,13 +107,11 @@ package final class OldEntries: EntrySource {
 
   package func forEach(inTree tree: Int, _ visit: Visit) throws(SnapshotError) {
     var entries: UInt64 = 0
-    do {
+    try converting {
       try file.forEach(inTree: tree) { _, key, value in
         entries += 1
         try visit(key, value)
       }
-    } catch {
-      throw (error as? DatabaseError).map { .database($0) } ?? error as? SnapshotError ?? .library("\(error)")
     }
     guard entries == header.trees[tree].entries else {
       throw .library("\(path) has pages that the disk reads only sometimes: repeat the command on a copy of the file")

@@ -17,11 +17,21 @@ extension Salvage {
     try run { (tree, key, value) throws(SnapshotError) in try loader.add(tree: tree, key, value) }
     try loader.finish(words: words)
     defer { unlink(copy) }
+    var entries = try Self.open(copy)
+    defer { entries.close() }
+    // A lost page may have held a dictionary.
+    if entries.header.hasCompressedTrees, (try? entries.checkValues()) == nil {
+      defer { unlink(copy + "-decoded") }
+      try entries.recode(to: copy + "-decoded", pageSize: nil, compresses: { _ in nil }, skip: noteUndecodable, progress: nil)
+      entries.close()
+      entries = try Self.open(copy + "-decoded")
+    }
+    return try entries.backup(to: path, prepare: prepare, progress: progress)
+  }
+
+  private static func open(_ path: String) throws(SnapshotError) -> PinnedEntries {
     var options = DatabaseOptions()
     options.readOnly = true
-    let database: Database
-    do { database = try Database.open(copy, options) } catch { throw .database(error) }
-    defer { database.close() }
-    return try database.entries().backup(to: path, prepare: prepare, progress: progress)
+    return try converting { try PinnedEntries(Database.open(path, options), closesDatabase: true) }
   }
 }

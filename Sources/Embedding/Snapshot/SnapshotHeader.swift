@@ -52,17 +52,22 @@ public struct SnapshotHeader: Sendable, Equatable {
   public var words = [UInt64](repeating: 0, count: wordCount)
   /// The server's metadata.
   public var store = StoreInformation()
-  /// The format version. Only a header that was read from a file can have an older one.
-  var format = Self.newestFormat
+  /// The format version.
+  var format = Self.plainFormat
   /// The trees, indexed by the tree numbers in the records. An empty name marks a dropped tree.
   public var trees: [Tree] = []
 
   /// The total number of entries in all trees.
   public var entries: UInt64 { trees.reduce(0) { $0 &+ $1.entries } }
 
+  /// Whether some of the stored values are compressed.
+  package var hasCompressedTrees: Bool { format == Self.newestFormat }
+
   static let wordCount = 8
   static let firstFormat: UInt32 = 1
-  static let newestFormat: UInt32 = 2
+  static let plainFormat: UInt32 = 2
+  /// Only the number differs. It stops a release that would take the codes of compressed trees for their values.
+  static let newestFormat: UInt32 = 3
   /// "NTSNAPSH" read as a little-endian integer.
   static let magic: UInt64 = 0x4853_5041_4E53_544E
   static let fixedSize = 192

@@ -75,24 +75,39 @@ import NeedletailBackend
     _ body: (_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws -> Void
   ) throws {
     var isResumed = false
-    while limit > 0, let tree = try transaction._tree(named: table, type).slice {
-      let edits = transaction._edits
-      var scan = BoundedScan(tree, reversed: reversed)
+    while limit > 0 {
+      let tree = try transaction._tree(named: table, type)
+      guard let slice = tree.slice else { return }
+      var scan = BoundedScan(slice, reversed: reversed)
       scan.readsValues = readsValues
       try withBounds { lower, upper in
         if !isResumed { scan.expect(from: lower, to: upper, limit: limit) }
         try scan.begin(from: lower, to: upper)
       }
-      isResumed = false
-      while limit > 0, !isResumed {
-        guard let (key, value) = try scan.next() else { return }
-        try body(key, value)
-        limit -= 1
-        // An edit invalidates the scan's position, but not its copy of the key.
-        isResumed = transaction._edits != edits
-        if isResumed { resume(after: [UInt8](key)) }
+      if let compressed = tree.compressed, readsValues {
+        isResumed = try visit(&scan, in: transaction) { try body($0, compressed.pointee.decode($1)) }
+      } else {
+        isResumed = try visit(&scan, in: transaction, body)
       }
+      guard isResumed else { return }
     }
+  }
+
+  /// Returns true if `body` has made an edit, so that another scan must continue this one.
+  @inline(__always) private mutating func visit(
+    _ scan: inout BoundedScan, in transaction: borrowing some TableReader & ~Copyable & ~Escapable,
+    _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws -> Void
+  ) throws -> Bool {
+    let edits = transaction._edits
+    while limit > 0, let (key, value) = try scan.next() {
+      try body(key, value)
+      limit -= 1
+      guard transaction._edits != edits else { continue }
+      // An edit invalidates the scan's position, but not its copy of the key.
+      resume(after: [UInt8](key))
+      return true
+    }
+    return false
   }
 
   func withBounds<R>(_ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer?) throws -> R) rethrows -> R {

@@ -15,9 +15,15 @@ public struct Table<Key: TableKey, Value: Sendable>: Sendable {
   /// The name of the table's tree, with 1 to 32,768 bytes.
   public let name: String
   @usableFromInline let codec: Codec<Value>
+  @usableFromInline let createsCompressed: Bool
 
   /// Describes a table. `values` converts its values to bytes and back.
-  @inlinable public init(_ name: String, values: Codec<Value>) { (self.name, codec) = (name, values) }
+  ///
+  /// With `compressed`, the first `put` creates a tree that compresses those bytes. That suits text and JSON that would not
+  /// fit in memory, and makes puts slower. An existing tree stays as it is, and is read either way.
+  @inlinable public init(_ name: String, values: Codec<Value>, compressed: Bool = false) {
+    (self.name, codec, createsCompressed) = (name, values, compressed)
+  }
 
   @inlinable func key(_ key: UnsafeRawBufferPointer) throws(TableError) -> Key {
     do { return try KeyDecoder.decode(key) } catch { throw TableError(.keyDecoding, name, [UInt8](key), error) }

@@ -19,6 +19,8 @@ public protocol TableReader: ~Copyable, ~Escapable {
 public struct _TableTree {
   /// Nil if the tree does not exist.
   let slice: TreeSlice?
+  /// Decodes the values, unless they are plain.
+  var compressed: CompressedPointer?
 }
 
 // swift-format-ignore: AllPublicDeclarationsHaveDocumentation
@@ -32,7 +34,12 @@ extension ReadTransaction: TableReader {
   }
 
   public func _tree(named name: String, _ type: any TableKey.Type) throws -> _TableTree {
-    .init(slice: try slice(named: name, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, name, $0, $1) })
+    let keyType = ObjectIdentifier(type)
+    if let slice = try slice(named: name, keyType: keyType, { try KeyLayout.check(type, name, $0, $1) }) {
+      return .init(slice: slice)
+    }
+    let tree = try compressedTree(named: name, keyType: keyType) { try KeyLayout.check(type, name, $0, $1) }
+    return .init(slice: tree?.pointee.slice, compressed: tree)
   }
 
   public var _edits: UInt64 { 0 }
@@ -43,11 +50,16 @@ extension Update: TableReader {
   public func _value(of key: inout KeyEncoder, _ type: any TableKey.Type, in table: String) throws
     -> UnsafeRawBufferPointer?
   {
-    try key.withKey(in: table) { try _tree(named: table, type).slice?.get($0) }
+    try key.withKey(in: table) { key in
+      let tree = try _tree(named: table, type)
+      guard let stored = try tree.slice?.get(key) else { return nil }
+      return try tree.compressed?.pointee.decode(stored) ?? stored
+    }
   }
 
   public func _tree(named name: String, _ type: any TableKey.Type) throws -> _TableTree {
-    .init(slice: try slice(named: name, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, name, $0, $1) })
+    let tree = try slice(named: name, keyType: ObjectIdentifier(type)) { try KeyLayout.check(type, name, $0, $1) }
+    return .init(slice: tree?.slice, compressed: tree?.isCompressed == true ? try compressedTree(named: name) : nil)
   }
 
   public var _edits: UInt64 { edits }

@@ -16,9 +16,9 @@ extension Update {
       do { bytes = try table.codec.encode(value) } catch {
         throw TableError(.valueEncoding, table.name, [UInt8](key), error)
       }
-      let tree = try existingTree(table.name) ?? createTable(table.name)
+      let tree = try existingTree(table.name) ?? createTable(table.name, table.createsCompressed)
       try check(table, in: tree, for: .put)
-      try put(key.bytes, bytes, in: tree)
+      try putValue(key.bytes, bytes.span.bytes, in: tree)
     }
   }
 
@@ -41,9 +41,9 @@ extension Update {
     }
   }
 
-  @inline(never) private func createTable(_ name: String) throws -> TreeName {
+  @inline(never) private func createTable(_ name: String, _ isCompressed: Bool) throws -> TreeName {
     try checkMigrations(beforeWriting: name)
-    return try tree(name)
+    return try anyTree(name, createsCompressed: isCompressed)
   }
 
   /// Deletes the row for `key`. Returns false if there was none. O(log n). Throws `TableError` or `DatabaseError`.

@@ -106,35 +106,73 @@ extension DatabaseCommand {
     try checkComplete(file, applied: saved.header.store.index, acceptsLoss: true)
     for loss in losses {
       let entries = loss.entries == 1 ? "1 entry" : "\(loss.entries) entries"
-      let tree = DatabaseKind.title(of: loss.tree)
-      output.report("skipped page \(loss.page): \(entries) of tree \(tree): \(loss.why.escapingControls)")
+      let page = loss.page == 0 ? "" : " page \(loss.page):"
+      output.report("skipped\(page) \(entries) of tree \(title(ofStored: loss.tree)): \(loss.why.escapingControls)")
     }
     let missing = losses.reduce(0) { $0 &+ $1.entries }
     output.report("\(saved.summary); \(missing) entries skipped")
   }
 
   static let compact = DatabaseCommand(
-    name: "compact", usage: "PATH OUTPUT [--page-size N]", summary: "Writes a compacted copy without free pages",
+    name: "compact", usage: "PATH OUTPUT [--page-size N] [--compress | --decompress] [--tree NAME]",
+    summary: "Writes a compacted copy without free pages",
     details: """
       OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.
       To use it for a stopped server, move it to member/db in the data directory and leave the WAL as it is.
       OUTPUT always has the current format, so this also converts a file of an earlier release. Only OUTPUT needs space.
+
+      --compress makes every tree that has values a compressed tree, and trains a new dictionary for one that already is.
+      Python and typed tables read such a tree as before. C programs must pass NT_COMPRESSED, and Swift's Tree cannot read it.
+      --decompress makes the trees plain again. Neither works on a server's database. With either, a PATH of an earlier
+      release also needs space for a temporary copy.
       """,
-    flags: [pageSizeFlag]
+    flags: [pageSizeFlag, .compress, .decompress, .onlyTree]
   ) { line throws(Failure) in
     try line.expect(2)
     try requireFile(line.arguments[1])
     let pageSize = try line.pageSize(pageSizeFlag)
-    let source = try entries(of: file(in: line.arguments[0]))
+    let recodes = line.isOn(.compress) || line.isOn(.decompress)
+    if line.isOn(.compress), line.isOn(.decompress) { throw .usage("give either --compress or --decompress") }
+    if line[.onlyTree] != nil, !recodes { throw .usage("--tree needs --compress or --decompress") }
+    let (file, output, bar) = (try file(in: line.arguments[0]), line.arguments[1], ProgressLine("compacted"))
+    let source = recodes ? try embeddedEntries(of: file) : try entries(of: file)
     defer { source.close() }
-    let bar = ProgressLine("compacted")
+    defer { bar.end() }
     do throws(SnapshotError) {
-      try source.compact(to: line.arguments[1], pageSize: pageSize) { bar.show($0) }
+      if recodes, let source = source as? PinnedEntries {
+        let only = try line[.onlyTree].map { (name) throws(SnapshotError) in try tree(named: name, in: source) }
+        try source.recode(to: output, pageSize: pageSize) { tree in
+          only?.utf8.elementsEqual(tree.utf8) == false ? nil : line.isOn(.compress)
+        } progress: {
+          bar.show($0)
+        }
+      } else {
+        try source.compact(to: output, pageSize: pageSize) { bar.show($0) }
+      }
     } catch {
-      throw failure(error, compactingTo: line.arguments[1])
+      throw failure(error, compactingTo: output)
     }
     bar.end()
-    print("\(line.arguments[1]): \(size(line.arguments[1])) bytes, was \(size(source.path))")
+    print("\(output): \(size(output)) bytes, was \(size(file))")
+  }
+
+  /// Unlike `entries`, this can find trees by their names.
+  private static func embeddedEntries(of file: String) throws(Failure) -> any EntrySource {
+    let database = try open(file: file, reading())
+    let source: PinnedEntries
+    do { source = try PinnedEntries(database, closesDatabase: true) } catch { throw .failed("\(error)") }
+    // The public API cannot set user words.
+    guard source.header.words.allSatisfy({ $0 == 0 }) else {
+      throw .failed("\(file) is a server's database, and the server does not use compressed trees")
+    }
+    return source
+  }
+
+  private static func tree(named name: String, in source: PinnedEntries) throws(SnapshotError) -> String {
+    guard let tree = DumpExport.trees(named: name, among: try source.treeNames()).first else {
+      throw .database(.noSuchTree(name))
+    }
+    return tree
   }
 
   private static func failure(_ error: SnapshotError, compactingTo output: String) -> Failure {
@@ -191,6 +229,9 @@ extension DatabaseCommand {
 }
 
 extension Flag {
+  fileprivate static let compress = Flag("compress", isSwitch: true, "compress the values of the trees")
+  fileprivate static let decompress = Flag("decompress", isSwitch: true, "store the values of the trees uncompressed")
+  fileprivate static let onlyTree = Flag("tree", "compress or decompress only this tree")
   fileprivate static let skipDamaged = Flag(
     "skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them; implies --allow-incomplete")
   fileprivate static let allowIncompleteBackup = Flag(

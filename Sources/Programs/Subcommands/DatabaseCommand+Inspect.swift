@@ -13,8 +13,8 @@ extension DatabaseCommand {
     details: """
       Verifies that every page is either free or reachable exactly once, that keys are ordered and within their fence
       keys, and that counts and checksums are correct, including those of overflow pages. For a server's database, it
-      also validates revisions, leases and key versions. Up to 100 problems are listed by page. Inspect a page with
-      needletail db dump-page.
+      also validates revisions, leases and key versions. It decodes every value of a compressed tree. Up to 100 problems
+      are listed by page. Inspect a page with needletail db dump-page.
       """
   ) { line throws(Failure) in
     try line.expect(1)
@@ -33,6 +33,7 @@ extension DatabaseCommand {
         "\(file): the pages are intact, but their contents are invalid: \(problem). Restore a snapshot: "
           + "needletailctl snapshot restore FILE --data-dir DIR")
     }
+    do { try (source as? PinnedEntries)?.checkValues() } catch { throw .failed("\(file): \(error)") }
     try requireData(in: source)
     print("\(file): clean")
   }
@@ -41,7 +42,7 @@ extension DatabaseCommand {
     for tree in report.trees {
       let pages = tree.leafPages + tree.branchPages
       print(
-        "tree \(DatabaseKind.title(of: tree.name)): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
+        "tree \(title(ofStored: tree.name)): \(tree.entries) entries, \(tree.levels) levels, \(tree.leafPages) leaf, "
           + "\(tree.branchPages) branch and \(tree.overflowPages) overflow pages, "
           + "\(percent(tree.usedBytes, of: pages * UInt64(pageSize))) % full")
     }
@@ -52,13 +53,20 @@ extension DatabaseCommand {
     }
   }
 
+  /// For the commands that show trees as the file has them.
+  static func title(ofStored tree: String) -> String {
+    guard let name = CompressedName.name(ofStored: tree) else { return DatabaseKind.title(of: tree) }
+    return name.isEmpty ? "(dictionaries)" : DatabaseKind.title(of: name) + " (compressed)"
+  }
+
   private static func percent(_ part: UInt64, of whole: UInt64) -> UInt64 { whole == 0 ? 0 : part * 100 / whole }
 
   static let stats = DatabaseCommand(
     name: "stats", usage: "PATH", summary: "Prints statistics of the file and of each tree",
     details: """
       For each tree, prints the number of entries, the depth, the bytes of keys and values, and the number and fill
-      factor of leaf, branch and overflow pages. For the file, prints used and free bytes and the last transaction.
+      factor of leaf, branch and overflow pages. For a compressed tree, also prints the compression ratio, which counts
+      its dictionaries. For the file, prints used and free bytes and the last transaction.
       A running server reports its oldest reader at /metrics, as needletail_oldest_reader_*.
       """
   ) { line throws(Failure) in
@@ -83,7 +91,14 @@ extension DatabaseCommand {
 
   private static func show(_ tree: TreeStatistics, pageSize: UInt64) {
     print("tree \(DatabaseKind.title(of: tree.name))")
-    print("  entries      \(tree.entries), \(tree.keyBytes) bytes of keys, \(tree.valueBytes) of values")
+    print("  entries      \(tree.entries), \(tree.keyBytes) bytes of keys, \(tree.uncompressedValueBytes) of values")
+    if tree.isCompressed {
+      let stored = tree.valueBytes + tree.dictionaryBytes
+      let ratio = stored == 0 ? 100 : percent(tree.uncompressedValueBytes, of: stored)
+      print(
+        "  compressed   \(tree.valueBytes) bytes of values, \(tree.dictionaryBytes) of dictionaries, "
+          + "ratio \(ratio / 100).\(ratio / 10 % 10)\(ratio % 10)")
+    }
     print("  levels       \(tree.levels)")
     let leafFill = percent(tree.leafBytes, of: tree.leafPages * pageSize)
     print("  leaves       \(tree.leafPages) pages, \(leafFill) % full")

@@ -101,14 +101,22 @@ extension SnapshotView {
     try name.withNameBytes { (name) throws(DatabaseError) in try slice(named: name) }
   }
 
-  package func slice(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> TreeSlice? {
+  /// Nil unless the snapshot has a plain tree of that name. Throws `treeName` for the stored name of a compressed one.
+  @inline(__always) package func slice(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> TreeSlice? {
+    if _slowPath(CompressedName.isReserved(name)) { throw .treeName(String(decoding: name, as: UTF8.self)) }
+    return try storedSlice(named: name)
+  }
+
+  func storedSlice(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> TreeSlice? {
     if let id = tree(named: name) { return TreeSlice(view: tree(id), packedID: 0) }
     guard let shared = containerTree, let packedID = try shared.packedID(named: name) else { return nil }
     return TreeSlice(view: tree(shared.id, packedID: packedID), packedID: packedID)
   }
 
   /// Includes the packed trees.
-  package func allTreeNames() throws(DatabaseError) -> [String] {
+  package func allTreeNames() throws(DatabaseError) -> [String] { CompressedName.names(ofStored: try storedTreeNames()) }
+
+  func storedTreeNames() throws(DatabaseError) -> [String] {
     try treeNames.prefix(namedTreesMax).filter { !$0.isEmpty } + (containerTree?.packedNames() ?? [])
   }
 }

@@ -61,6 +61,11 @@ package struct OpenWrite {
 
   package func place(named name: String) throws(DatabaseError) -> TreePlace? { try batch.place(named: name) }
 
+  /// Valid until the next edit.
+  package func compressedTree(named name: UnsafeRawBufferPointer) throws(DatabaseError) -> CompressedPointer? {
+    try withBatch { (batch) throws(DatabaseError) in try batch.compressedTree(named: name) }
+  }
+
   /// A tree without entries if `place` is nil.
   package func slice(_ place: TreePlace?) throws(DatabaseError) -> TreeSlice {
     guard let place else { return TreeSlice(view: TreeView(source: batch.source, root: .empty), packedID: 0) }
@@ -69,7 +74,8 @@ package struct OpenWrite {
 
   package func treeNames() throws(DatabaseError) -> [String] {
     let own = batch.catalog.names.prefix(namedTreesMax).filter { !$0.isEmpty }
-    return own + (batch.catalog.hasContainer ? try batch.view(containerTree).packedNames() : [])
+    let packed = batch.catalog.hasContainer ? try batch.view(containerTree).packedNames() : []
+    return CompressedName.names(ofStored: own + packed)
   }
 
   // MARK: Edits
@@ -86,6 +92,15 @@ package struct OpenWrite {
   /// `spills`: false if a put follows, which spills in its place. Overflow values that were read earlier then stay valid.
   package func createTree(_ name: String, spills: Bool = true) throws(DatabaseError) -> TreePlace {
     try edit { (batch) throws(DatabaseError) in spills ? try batch.findOrCreateTree(name) : try batch.openPlace(name) }
+  }
+
+  package func createCompressedTree(_ name: String) throws(DatabaseError) {
+    try edit { (batch) throws(DatabaseError) in try batch.createCompressedTree(name) }
+  }
+
+  /// Returns false unless the tree is compressed and empty.
+  package func train(emptyTree name: String, on sample: TrainingSample) throws(DatabaseError) -> Bool {
+    try edit { (batch) throws(DatabaseError) in try batch.train(emptyTree: name, on: sample) }
   }
 
   package func dropTree(_ name: String) throws(DatabaseError) {
@@ -107,6 +122,12 @@ package struct OpenWrite {
     _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in place: TreePlace
   ) throws(DatabaseError) {
     try edit { (batch) throws(DatabaseError) in try batch.append(key.bytes, value.bytes, in: place) }
+  }
+
+  package func put(
+    _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer, in tree: CompressedPointer, appends: Bool
+  ) throws(DatabaseError) {
+    try edit { (batch) throws(DatabaseError) in try batch.put(key, value, in: tree, appends: appends) }
   }
 
   package func delete(_ key: UnsafeRawBufferPointer, in place: TreePlace) throws(DatabaseError) -> Bool {

@@ -39,6 +39,7 @@ package final class WriteBatch {
   @exclusivity(unchecked) var expected = ExpectedLeaves()
   @exclusivity(unchecked) var cursorEdit = CursorEdit()
   @exclusivity(unchecked) var keyTypes = KeyTypeUses()
+  @exclusivity(unchecked) var compression = BatchCompression()
   let buffers: EditBuffers
 
   @inline(__always) var path: UnsafeMutablePointer<PathStep> { descent.path }
@@ -95,6 +96,7 @@ package final class WriteBatch {
     descent.forgetPositions()
     replaced.removeAll()
     keyTypes.reset()
+    compression.trim()
     spillBudget = initialBudget
     scratch.reset(isPublished: isPublished)
   }

@@ -24,7 +24,7 @@ import Glibc
   private(set) var scanDirection = 0
   /// The leaves that the scan has entered since the last seek.
   private var leavesScanned = 0
-  var longBuffer = LongKeyBuffer()
+  var longBuffer = ScratchBuffer()
   /// Lends the key buffer to a public cursor.
   let keyPool: KeyPool?
   private var path: InlineArray<24, Step>
@@ -124,7 +124,7 @@ import Glibc
   }
 
   /// Moves to the entry of that rank. Returns false if there is none.
-  private mutating func move(toRank rank: UInt64) throws(DatabaseError) -> Bool {
+  mutating func move(toRank rank: UInt64) throws(DatabaseError) -> Bool {
     endScan()
     guard rank < tree.root.live else { return false }
     var rank = rank

@@ -1,27 +1,6 @@
-// The memory in which a cursor assembles keys, and the pool that saves a public cursor the allocation.
+// The pool that saves a public cursor the allocation of the memory in which it assembles keys.
 
 import Glibc
-
-/// A trivial handle for a cursor's copy of a long key.
-struct LongKeyBuffer {
-  private var memory: UnsafeMutableRawPointer?
-  private var capacity = 0
-
-  /// Returns room for a key, in place of the previous one.
-  mutating func room(bytes: Int) throws(DatabaseError) -> UnsafeMutableRawBufferPointer {
-    if bytes > capacity {
-      free()
-      (memory, capacity) = (try Allocation.heap(bytes), bytes)
-    }
-    return .init(start: memory, count: bytes)
-  }
-
-  @inline(__always) mutating func free() {
-    guard let memory else { return }
-    Glibc.free(memory)
-    self = LongKeyBuffer()
-  }
-}
 
 /// The idle key buffers of one reader's cursors and scans. A trivial handle, for one thread at a time.
 struct KeyPool {

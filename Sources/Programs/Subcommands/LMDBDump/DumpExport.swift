@@ -17,6 +17,7 @@ struct DumpExport {
   ) throws {
     let all = try snapshot.treeNames().filter { $0 != DumpFormat.separateDefaultMark }
     let names = only.map { Self.trees(named: $0, among: all) } ?? all
+    if let only, names.isEmpty { throw DatabaseError.noSuchTree(only) }
     // mdb_load puts a section without a name into the database that was named last.
     trees = names.filter { $0 == DumpFormat.unnamedTree } + names.filter { $0 != DumpFormat.unnamedTree }
     databases = Set(
@@ -63,10 +64,9 @@ struct DumpExport {
     return (name == DumpFormat.separateDefault ? DumpFormat.unnamedTree : name, kind)
   }
 
-  /// A command line cannot contain the suffix of a tree with flags. Reading a missing tree reports it.
-  private static func trees(named name: String, among trees: [String]) -> [String] {
-    let found = trees.filter { database(in: $0).name.utf8.elementsEqual(name.utf8) }
-    return found.isEmpty ? [name] : found
+  /// A command line cannot contain the suffix of a tree with flags.
+  static func trees(named name: String, among trees: [String]) -> [String] {
+    trees.filter { database(in: $0).name.utf8.elementsEqual(name.utf8) }
   }
 
   /// Visits the keys and values as LMDB stores them.

@@ -73,7 +73,7 @@ struct DumpImport {
         "the unnamed database and the database '\(DumpFormat.unnamedTree)' would share one tree: "
           + "change the name in the dump's database= line")
     }
-    let tree = try update.tree(claimTree(for: section))
+    let tree = try update.anyTree(claimTree(for: section))
     let kind = section.kind
     var previous: DatabaseKind.Entry?
     while try reader.nextEntry() {
@@ -146,11 +146,11 @@ struct DumpImport {
   ) throws(DatabaseError) {
     do {
       // Dumps are normally sorted, and appending leaves pages full.
-      return try update.append(key.span.bytes, value.span.bytes, in: tree)
+      return try update.putValue(key.span.bytes, value.span.bytes, in: tree, appends: true)
     } catch {
       guard error == .unsorted else { throw error }
     }
-    try update.put(key.span.bytes, value.span.bytes, in: tree)
+    try update.putValue(key.span.bytes, value.span.bytes, in: tree)
   }
 
   private static func trees(of database: Database) throws(DatabaseError) -> Set<[UInt8]> {
@@ -161,9 +161,9 @@ struct DumpImport {
 
   /// LMDB's records of named databases are not user data. Only a matching name proves that an entry is one.
   private mutating func deleteDatabaseRecords(_ update: borrowing Update) throws(DatabaseError) {
-    let tree = try update.tree(DumpFormat.unnamedTree)
+    let tree = try update.anyTree(DumpFormat.unnamedTree)
     for name in names {
-      guard let value = try update.get(name.span.bytes, in: tree), DumpFormat.isDatabaseRecord(value) else { continue }
+      guard let value = try update.value(of: name.span.bytes, in: tree), DumpFormat.isDatabaseRecord(value) else { continue }
       _ = try update.delete(name.span.bytes, in: tree)
       guard unmatchedRecords > 0 else { continue }
       unmatchedRecords -= 1

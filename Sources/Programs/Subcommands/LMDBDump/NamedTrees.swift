@@ -10,8 +10,7 @@ protocol NamedTrees: ~Copyable, ~Escapable {
 
 extension ReadTransaction: NamedTrees {
   func forEach(inTreeNamed name: String, _ visit: (RawSpan, RawSpan) throws -> Void) throws {
-    var entries = try tree(name).entries()
-    while let entry = try entries.next() { try visit(entry.key, entry.value) }
+    try view().forEachEntry(of: name) { try visit($0.bytes, $1.bytes) }
   }
 }
 
