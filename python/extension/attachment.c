@@ -115,7 +115,7 @@ static int open_attachment(const Attachment *inherited, bool follows, const char
 /* Opens the file once. On success the result replaces the previous attachment, whose transactions stay valid. */
 static int try_attach(Environment *env, Attachment *opened) {
   const char *file = PyBytes_AsString(env->file);
-  uint32_t flags = open_flags(env) | (env->warms ? 0 : NT_NO_WARMING);
+  uint32_t flags = open_flags(env) | NT_COMPRESSED | (env->warms ? 0 : NT_NO_WARMING);
   bool follows = !env->immutable && !env->inherits_transactions;
   env->process.opening = true;
   env->process.busy++;

@@ -5,6 +5,8 @@
 enum { MIN_KEYS_WITHOUT_GIL = 16 };
 /* How many values ahead of the copy are loaded into the cache, and how much of each. */
 enum { PREFETCH_VALUES = 8, PREFETCH_BYTES = 512, CACHE_LINE_BYTES = 64 };
+/* The smallest chunk of a batch in a compressed tree, and the decoded size at which larger ones aim. */
+enum { MIN_CHUNK_KEYS = 32, CHUNK_BYTES = 4 << 20 };
 
 typedef struct {
   Py_ssize_t count;
@@ -63,7 +65,6 @@ static bool batch_hide_names(Batch *batch, Transaction *txn) {
 }
 
 static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
-  if (has_flag(db, INTEGER_KEYS) && !batch_encode_keys(batch, txn, db)) return false;
   bool waits_for_disk = transaction_may_wait(txn);
   PyThreadState *thread = transaction_suspend(txn, waits_for_disk || batch->count >= MIN_KEYS_WITHOUT_GIL);
   int code = nt_get_many(txn->handle, tree, (size_t)batch->count, batch->keys, batch->values);
@@ -74,13 +75,46 @@ static bool batch_search(Batch *batch, Transaction *txn, Database *db, nt_tree *
   return succeeded(code) && (!has_flag(db, HIDES_NAMES) || batch_hide_names(batch, txn));
 }
 
-static bool batch_make_results(Batch *batch, Transaction *txn) {
+static bool batch_make_results(Batch *batch, Transaction *txn, nt_tree *tree) {
+  bool as_views = views_are_possible(txn, tree);
   for (Py_ssize_t at = 0; at < batch->count; at++) {
     if (at + PREFETCH_VALUES < batch->count) prefetch(batch->values[at + PREFETCH_VALUES]);
-    batch->results[at] = batch->values[at].data ? raw_value(txn, batch->values[at]) : Py_NewRef(Py_None);
+    batch->results[at] = batch->values[at].data ? raw_value(txn, batch->values[at], as_views) : Py_NewRef(Py_None);
     if (!batch->results[at]) return false;
   }
   return true;
+}
+
+HOT static bool batch_read_at_once(Batch *batch, Transaction *txn, Database *db, nt_tree *tree, bool with_values) {
+  return batch_search(batch, txn, db, tree) && (!with_values || batch_make_results(batch, txn, tree));
+}
+
+/* The values so far predict the next ones, but only for a few times as many keys. */
+static Py_ssize_t next_chunk_keys(const Batch *chunk) {
+  size_t bytes = 0;
+  for (Py_ssize_t at = 0; at < chunk->count; at++) bytes += chunk->values[at].size;
+  Py_ssize_t fitting = (Py_ssize_t)(CHUNK_BYTES / (bytes / (size_t)chunk->count + 1));
+  return Py_MAX(MIN_CHUNK_KEYS, Py_MIN(fitting, 8 * chunk->count));
+}
+
+/* The library keeps all values of one call decoded, in addition to the results. Afterwards, the batch's values only show
+ * which keys exist. */
+APART static bool batch_read_in_chunks(Batch *batch, Transaction *txn, Database *db, nt_tree *tree, bool with_values) {
+  for (Py_ssize_t at = 0, count = MIN_CHUNK_KEYS; at < batch->count;) {
+    Batch chunk = {.count = Py_MIN(count, batch->count - at), .results = batch->results + at, .keys = batch->keys + at,
+                   .values = batch->values + at};
+    if (!batch_read_at_once(&chunk, txn, db, tree, with_values)) return false;
+    at += chunk.count;
+    count = next_chunk_keys(&chunk);
+  }
+  return true;
+}
+
+static bool batch_read(Batch *batch, Transaction *txn, Database *db, nt_tree *tree, bool with_values) {
+  if (has_flag(db, INTEGER_KEYS) && !batch_encode_keys(batch, txn, db)) return false;
+  return batch->count > MIN_CHUNK_KEYS && tree_is_compressed(txn, tree)
+             ? batch_read_in_chunks(batch, txn, db, tree, with_values)
+             : batch_read_at_once(batch, txn, db, tree, with_values);
 }
 
 static bool batch_find_duplicates(Batch *batch, Transaction *txn, Database *db, nt_tree *tree) {
@@ -104,8 +138,7 @@ PyObject *batch_get_many(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!batch_parse(&batch, argument[0]) || !parse_database(argument[1], txn->env, &db) ||
       !database_enter(db, txn, &tree))
     return NULL;
-  if (has_duplicates(db) ? !batch_find_duplicates(&batch, txn, db, tree)
-                         : !batch_search(&batch, txn, db, tree) || !batch_make_results(&batch, txn))
+  if (has_duplicates(db) ? !batch_find_duplicates(&batch, txn, db, tree) : !batch_read(&batch, txn, db, tree, true))
     return NULL;
   OWNED list = PyList_New(batch.count);
   for (Py_ssize_t at = 0; list && at < batch.count; at++) {
@@ -189,8 +222,7 @@ PyObject *batch_getmulti(Cursor *cursor, FASTCALL_PARAMETERS) {
   BATCH batch = {0};
   nt_tree *tree;
   if (!batch_parse(&batch, argument[0]) || !cursor_enter_tree(cursor, &tree) ||
-      !batch_search(&batch, cursor->txn, cursor->db, tree) ||
-      (with_values && !batch_make_results(&batch, cursor->txn)) ||
+      !batch_read(&batch, cursor->txn, cursor->db, tree, with_values) ||
       (batch.count > 0 && !cursor_seek(cursor, object_bytes(batch.owners[batch.count - 1]), true)))
     return NULL;
   return list_found(&batch, cursor->txn, with_values);

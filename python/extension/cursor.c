@@ -13,6 +13,7 @@ PyObject *cursor_open(Transaction *txn, PyObject *db) {
   cursor->db = (Database *)Py_XNewRef((PyObject *)database);
   cursor->flags = database ? database->flags : 0;
   cursor->pairs = has_duplicates(database) ? tree : NULL;
+  cursor->makes_views = views_are_possible(txn, tree);
   cursor->generation = process_generation;
   link_insert(&txn->cursors, &cursor->link);
   return Py_NewRef(object);
@@ -103,7 +104,7 @@ static PyObject *raw_key_of(Cursor *cursor, const Entry *entry) {
 
 /* A duplicate is part of a stored key, which is valid only until the cursor moves. */
 static PyObject *raw_value_of(Cursor *cursor, const Entry *entry) {
-  if (!cursor->pairs) return raw_value(cursor->txn, entry->value);
+  if (!cursor->pairs) return raw_value(cursor->txn, entry->value, cursor->makes_views);
   PyObject *stored = raw_copy(entry->value);
   return cursor->flags & INTEGER_VALUES ? integers_decode(stored) : stored;
 }

@@ -10,6 +10,8 @@
  *   3. Wrap the raw results. Handles and pointers of the library are no longer used.
  *
  * Step 2 may release the GIL, but only while the transaction is marked busy. Other threads wait for that to end.
+ *
+ * Any tree may be compressed, so a value must become a raw result before the next get, or its cursor's next move.
  */
 #ifndef ENGINE_H
 #define ENGINE_H
@@ -160,6 +162,8 @@ typedef struct {
   nt_tree *finder_tree;
   nt_tree *sized_tree; /* NULL, or a tree whose integer keys all have key_size bytes */
   size_t key_size;
+  nt_tree *known_tree; /* this and the next two cache the last result of tree_is_compressed */
+  bool has_known_tree, is_known_tree_compressed;
   unsigned long generation, attachment_id;
   FileID file;       /* this and the next are for transaction_inherit */
   uint64_t snapshot;
@@ -184,6 +188,7 @@ typedef struct {
   nt_bytes last_key;     /* the handle's key; valid while on_entry */
   PyObject *deleted_key; /* bytes or NULL; see gaps.c */
   uint8_t flags;         /* those of db */
+  bool makes_views;      /* caches views_are_possible */
   bool positioned;
   bool by_put;   /* only a put has positioned the cursor */
   bool on_entry; /* the handle is on an entry, which an unpositioned cursor does not show */
@@ -432,7 +437,11 @@ PyObject *duplicates_exchange(Transaction *txn, nt_tree *tree, nt_bytes key, con
 PyObject *tree_marks(Transaction *txn, PyObject *name);
 /* Sets a bit for each of those marks. Returns the library's code, and needs no GIL. */
 int tree_find_marks(nt_txn *txn, nt_bytes name, unsigned *found);
-PyObject *tree_create(Transaction *txn, PyObject *name);
+PyObject *tree_create(Transaction *txn, FASTCALL_PARAMETERS);
+/* Never raises. A failure gives true, because the precautions for a compressed tree suit every tree. */
+bool tree_is_compressed(Transaction *txn, nt_tree *tree);
+PyObject *tree_report_compression(Transaction *txn, PyObject *db);
+PyObject *tree_train(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
@@ -551,7 +560,9 @@ extern PyStructSequence_Desc key_value_description;
 /* view.c */
 
 PyObject *raw_copy(nt_bytes bytes);
-PyObject *raw_value(Transaction *txn, nt_bytes value);
+/* Whether the program wants views, and the values of tree last as long as the snapshot. */
+bool views_are_possible(Transaction *txn, nt_tree *tree);
+PyObject *raw_value(Transaction *txn, nt_bytes value, bool as_view);
 /* Consumes a raw result, which may be None or NULL, and returns what the user receives. */
 PyObject *present(Transaction *txn, PyObject *raw);
 /* Keeps the handle of an ended transaction until its last view is released. */

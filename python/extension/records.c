@@ -27,7 +27,7 @@ HOT PyObject *record_find(Transaction *txn, Database *db, nt_tree *tree, nt_byte
   int code = search(txn, tree, key, &value);
   if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_filter(txn, key, value);
   if (code == NT_NOT_FOUND) Py_RETURN_NONE;
-  return succeeded(code) ? raw_value(txn, value) : NULL;
+  return succeeded(code) ? raw_value(txn, value, views_are_possible(txn, tree)) : NULL;
 }
 
 APART static PyObject *get_with_flags(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key, PyObject *fallback) {
@@ -45,7 +45,7 @@ HOT PyObject *record_get(Transaction *txn, FASTCALL_PARAMETERS) {
   if (!is_plain(db)) return get_with_flags(txn, db, tree, key, argument[1]);
   int code = search(txn, tree, key, &value);
   if (code == NT_NOT_FOUND) return Py_NewRef(argument[1] ? argument[1] : Py_None);
-  return succeeded(code) ? present(txn, raw_value(txn, value)) : NULL;
+  return succeeded(code) ? present(txn, raw_value(txn, value, views_are_possible(txn, tree))) : NULL;
 }
 
 static PyObject *contains_stored(Transaction *txn, nt_tree *tree, nt_bytes key) {

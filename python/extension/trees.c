@@ -39,10 +39,62 @@ PyObject *tree_marks(Transaction *txn, PyObject *name) {
   return Py_NewRef(list);
 }
 
-PyObject *tree_create(Transaction *txn, PyObject *name) {
+PyObject *tree_create(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "_create_tree", 1, {"name", "compressed"});
+  bool is_compressed = false;
   nt_tree *tree;
-  if (PyBytes_Size(name) < 0 || !transaction_enter(txn)) return NULL;
-  return edited(txn, nt_tree_open_bytes(txn->handle, object_bytes(name), NT_CREATE, &tree)) ? Py_NewRef(Py_None) : NULL;
+  if (PyBytes_Size(argument[0]) < 0 || !parse_flag(argument[1], &is_compressed) || !transaction_enter(txn)) return NULL;
+  uint32_t flags = NT_CREATE | (is_compressed ? NT_COMPRESSED : 0);
+  return edited(txn, nt_tree_open_bytes(txn->handle, object_bytes(argument[0]), flags, &tree)) ? Py_NewRef(Py_None) : NULL;
+}
+
+/* A write transaction can drop a tree and create one of the other kind, which has the same handle. */
+bool tree_is_compressed(Transaction *txn, nt_tree *tree) {
+  if (txn->has_known_tree && txn->known_tree == tree) return txn->is_known_tree_compressed;
+  int is_compressed;
+  if (nt_tree_is_compressed(txn->handle, tree, &is_compressed) != NT_OK) return true;
+  txn->has_known_tree = !txn->write;
+  txn->known_tree = tree;
+  return txn->is_known_tree_compressed = is_compressed;
+}
+
+PyObject *tree_report_compression(Transaction *txn, PyObject *object) {
+  Database *db = NULL;
+  nt_tree *tree;
+  int is_compressed;
+  if (!parse_database(object, txn->env, &db) || !database_enter(db, txn, &tree)) return NULL;
+  return succeeded(nt_tree_is_compressed(txn->handle, tree, &is_compressed)) ? PyBool_FromLong(is_compressed) : NULL;
+}
+
+static bool train(Transaction *txn, Database *db, PyObject *sample, nt_bytes *values, uint64_t total_bytes) {
+  nt_tree *tree;
+  Py_ssize_t count = PyTuple_Size(sample);
+  for (Py_ssize_t at = 0; at < count; at++) {
+    PyObject *value = PyTuple_GetItem(sample, at);
+    if (PyBytes_Size(value) < 0) return false;
+    values[at] = object_bytes(value);
+  }
+  if (!database_enter(db, txn, &tree)) return false;
+  pages_before_edit(txn);
+  PyThreadState *thread = transaction_suspend(txn, true);
+  int code = nt_tree_train(txn->handle, tree, (size_t)count, values, total_bytes);
+  transaction_resume(txn, thread);
+  return edited(txn, code);
+}
+
+/* The tuple keeps the values alive while other threads run. */
+PyObject *tree_train(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "_train", 3, {"db", "sample", "total_bytes"});
+  Database *db = NULL;
+  uint64_t total_bytes = PyLong_AsUnsignedLongLong(argument[2]);
+  if (PyErr_Occurred() || !parse_database(argument[0], txn->env, &db)) return NULL;
+  OWNED sample = PySequence_Tuple(argument[1]);
+  if (!sample) return NULL;
+  nt_bytes *values = PyMem_Calloc((size_t)PyTuple_Size(sample), sizeof *values);
+  if (!values) return PyErr_NoMemory();
+  bool is_done = train(txn, db, sample, values, total_bytes);
+  PyMem_Free(values);
+  return is_done ? Py_NewRef(Py_None) : NULL;
 }
 
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS) {

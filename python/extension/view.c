@@ -31,9 +31,13 @@ bool views_lock_file(const char *file) {
 
 PyObject *raw_copy(nt_bytes bytes) { return PyBytes_FromStringAndSize(bytes.data, (Py_ssize_t)bytes.size); }
 
-/* A write transaction's values are copied, because its next edit may overwrite them. */
-PyObject *raw_value(Transaction *txn, nt_bytes value) {
-  if (!txn->buffers || txn->write) return raw_copy(value);
+/* The next edit may overwrite a write transaction's value, and the next read a decoded one. */
+bool views_are_possible(Transaction *txn, nt_tree *tree) {
+  return txn->buffers && !txn->write && !tree_is_compressed(txn, tree);
+}
+
+PyObject *raw_value(Transaction *txn, nt_bytes value, bool as_view) {
+  if (!as_view) return raw_copy(value);
   View *view = (View *)PyType_GenericAlloc(txn->env->types->view, 0);
   if (!view) return NULL;
   view->txn = (Transaction *)Py_NewRef((PyObject *)txn);
