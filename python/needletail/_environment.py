@@ -2,11 +2,12 @@
 
 import contextlib
 import errno
+import functools
 import operator
 import os
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
@@ -14,7 +15,7 @@ from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, In
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
 from ._statistics import Statistics
 from ._system_errors import directory_error, with_code
-from ._trees import Flags, database_names, open_named
+from ._trees import database_names, open_compressed_main, open_named
 from ._workers import close_when_worker_ends
 
 SHARED_SUFFIX = "-shm"
@@ -197,13 +198,17 @@ class Environment(BaseEnvironment):
     def open_db(
         self, key: bytes | None = None, txn: Transaction[Any] | None = None, reverse_key: bool = False,
         dupsort: bool = False, create: bool = True, integerkey: bool = False, integerdup: bool = False,
-        dupfixed: bool = False,
+        dupfixed: bool = False, *, compressed: bool = False,
     ) -> _Database:
         """Return the database named key, or the main database. Without txn, creating one commits a transaction.
 
         With dupsort, a key has a sorted set of values; dupfixed and integerdup imply it. With integerkey, keys are native
         unsigned integers of 4 or 8 bytes, and sort as numbers. integerdup means the same for values. The file records
         these flags, except for dupfixed, so later calls may omit them.
+
+        compressed=True creates a database that compresses its values, which makes puts slower. That also works for a main
+        database that was never written, but not with dupsort. The file records it. An existing database without
+        compression stays so, with a UserWarning.
         """
         self._check_open()
         if key is None and (reverse_key or dupsort or integerkey or integerdup or dupfixed):
@@ -211,32 +216,36 @@ class Environment(BaseEnvironment):
         if reverse_key:
             raise IncompatibleError("reverse_key is not supported")
         if key is None:
-            return _Database(self, None)
+            db = self._find_or_create(open_compressed_main, txn, create and not self.readonly) if compressed else None
+            return db or _Database(self, None)
         if isinstance(key, str):
             raise TypeError("a database name must be bytes-like, not str; use str.encode()")
         name = bytes(memoryview(key))
         flags = bool(dupsort or dupfixed or integerdup), bool(integerkey), bool(integerdup)
         # Programs call this in every transaction, and _restating() would take as long as all the rest.
         try:
-            return self._open_named(name, txn, flags, dupfixed, create)
+            if not name or b"\0" in name:
+                raise BadValsizeError("a database name must not be empty or contain a zero byte")
+            db = self._find_or_create(functools.partial(open_named, name, flags, dupfixed, compressed), txn, create)
+            if db is None:
+                raise NotFoundError(f"the database {name!r} does not exist")
+            return db
         except Error as error:
             self._restate(error, "mdb_dbi_open")
             raise
 
-    def _open_named(self, name: bytes, txn: Transaction[Any] | None, flags: Flags, dupfixed: bool, create: bool) -> _Database:
-        if not name or b"\0" in name:
-            raise BadValsizeError("a database name must not be empty or contain a zero byte")
+    def _find_or_create(
+        self, open_in: Callable[[Transaction[Any], bool], _Database | None], txn: Transaction[Any] | None, create: bool
+    ) -> _Database | None:
+        """open_in takes a transaction, and whether to create the database. An existing one must not wait for a writer."""
         if txn is not None:
             self._check_owner(txn)
-            db = open_named(txn, name, flags, dupfixed, create)
-        else:
-            with self.begin() as reader:
-                db = open_named(reader, name, flags, dupfixed, False)
-            if db is None and create:
-                with self.begin(write=True) as writer:
-                    db = open_named(writer, name, flags, dupfixed, True)
-        if db is None:
-            raise NotFoundError(f"the database {name!r} does not exist")
+            return open_in(txn, create)
+        with self.begin() as reader:
+            db = open_in(reader, False)
+        if db is None and create:
+            with self.begin(write=True) as writer:
+                db = open_in(writer, True)
         return db
 
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:

@@ -68,18 +68,46 @@ def existing_mark(txn: Transaction[Any], name: bytes, stem: bytes, wanted: bytes
     return marks[0] if marks else None
 
 
-def open_named(txn: Transaction[Any], name: bytes, flags: Flags, dupfixed: bool, create: bool) -> _Database | None:
+def reject_compressed_duplicates(name: bytes, flags: Flags) -> None:
+    if flags[0]:
+        raise IncompatibleError(f"compressed=True is incompatible with the dupsort of the database {name!r}: duplicates are stored "
+                                "in keys, so there are no values to compress")
+
+
+def warn_unless_compressed(txn: Transaction[Any], tree: bytes | None, title: str) -> None:
+    if not txn._is_compressed(_Database(txn.env, tree)):
+        warn(f"{title} stays uncompressed, because compressed=True applies only when a database is created; "
+             "`needletail db compact --compress` writes a compressed copy of the file", UserWarning)
+
+
+def open_compressed_main(txn: Transaction[Any], create: bool) -> _Database | None:
+    """Return None if the main database has no tree afterwards. Its first write would then create a plain one."""
+    if MAIN_TREE not in txn._tree_names():
+        if not create:
+            return None
+        txn._create_tree(MAIN_TREE, compressed=True)
+    warn_unless_compressed(txn, None, "the main database")
+    return _Database(txn.env, None)
+
+
+def open_named(name: bytes, flags: Flags, dupfixed: bool, compressed: bool, txn: Transaction[Any], create: bool) -> _Database | None:
     """Return None if the database does not exist afterwards."""
     stem = tree_stem(txn, name)
     mark = existing_mark(txn, name, stem, MARKS[flags])
+    if compressed:
+        reject_compressed_duplicates(name, flags if mark is None else FLAGS[mark])
     if mark is None:
         if not create:
             return None
-        txn._create_tree(stem + (mark := MARKS[flags]))
+        txn._create_tree(stem + (mark := MARKS[flags]), compressed)
         if txn.env._new_name == LMDB_FILE:
             list_database(txn, name)
     if stem + mark == MAIN_TREE:
+        if compressed and not open_compressed_main(txn, create):
+            return None
         warn("in this file the name 'default' means the main database, unlike in LMDB; use open_db() or another name", UserWarning)
         return _Database(txn.env, name, hides_names=txn.env._new_name == LMDB_FILE)
+    if compressed:
+        warn_unless_compressed(txn, stem + mark, f"the database {name!r}")
     dupsort, integerkey, integerdup = FLAGS[mark]
     return _Database(txn.env, stem + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)
