@@ -28,6 +28,8 @@ def parse_arguments() -> argparse.Namespace:
     converter.add_argument("--for-run", action="store_true",
                            help="write what programs under `run` expect: the file name data.mdb, and a key for each named database "
                                 "in the main one. NEW must differ from OLD")
+    converter.add_argument("--compress", action="store_true",
+                           help="compress the values of every database, except those with dupsort and those without entries")
     # argparse would interpret the options of the program.
     if sys.argv[1:2] == ["run"] and (program := sys.argv[2:]) and program[0] not in ("-h", "--help"):
         if program[0].startswith("-") and not program[0].startswith(("-m", "-c")):
@@ -46,7 +48,8 @@ def convert_command(arguments: argparse.Namespace) -> None:
     is_name_free = not os.path.lexists(os.path.join(arguments.new, LMDB_FILE))
     # An exception removes the partial file.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    file, entries = convert(arguments.old, arguments.new, for_run=arguments.for_run or (is_under_run and is_name_free))
+    for_run = arguments.for_run or (is_under_run and is_name_free)
+    file, entries = convert(arguments.old, arguments.new, for_run, arguments.compress)
     # print() may reject a path that is not UTF-8.
     sys.stdout.buffer.write(b"%s: %d entries converted\n" % (os.fsencode(file), entries))
 

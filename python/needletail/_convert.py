@@ -14,6 +14,7 @@ from ._errors import Error, IncompatibleError, InvalidError
 from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
 from ._permissions import Permissions, directory_permissions, file_permissions
 from ._progress import Progress
+from ._sampling import draw_sample
 from ._staging import new_database, sync
 from ._trees import MAIN_TREE, MARKS, SEPARATE_DEFAULT, Flags, list_database, tree_stem
 
@@ -126,11 +127,12 @@ def check_name(name: bytes, title: str) -> None:
         raise IncompatibleError(f"the name of {title} is not UTF-8; rename it first") from None
 
 
-def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
+def copy_databases(source: Source, txn: Transaction[Any], for_run: bool, compress: bool) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
     source.flags(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
-        total = append_all(txn, None, source.main_entries(), lambda done: progress.show(done + len(source.named)))
+        sample = draw_sample(source.txn, main) if compress and any(source.main_entries()) else None
+        total = append_all(txn, None, source.main_entries(), sample, lambda done: progress.show(done + len(source.named)))
     if for_run or MAIN_TREE in source.named:
         txn._create_tree(SEPARATE_DEFAULT)
     for name, db in source.named.items():
@@ -138,8 +140,10 @@ def copy_databases(source: Source, txn: Transaction[Any], for_run: bool) -> int:
         flags = source.flags(db, title, is_main=False)
         check_name(name, title)
         tree, entries = tree_stem(txn, name) + MARKS[flags], stored_entries(source.txn.cursor(db), flags, title)
-        with Progress(title, source.txn.stat(db)["entries"]) as progress:
-            total += append_all(txn, tree, entries, progress.show)
+        count, dupsort = source.txn.stat(db)["entries"], flags[0]
+        with Progress(title, count) as progress:
+            sample = draw_sample(source.txn, db) if compress and count and not dupsort else None
+            total += append_all(txn, tree, entries, sample, progress.show)
         if for_run:
             list_database(txn, name)
     return total
@@ -165,7 +169,7 @@ def directory_made(path: str, permissions: Permissions | None = None) -> Iterato
             raise
 
 
-def convert(old: str, new: str, for_run: bool) -> tuple[str, int]:
+def convert(old: str, new: str, for_run: bool, compress: bool = False) -> tuple[str, int]:
     """Return the new file and its number of entries."""
     name = LMDB_FILE if for_run else DATA_FILE
     old_file = os.path.join(old, LMDB_FILE) if os.path.isdir(old) else old
@@ -184,4 +188,4 @@ def convert(old: str, new: str, for_run: bool) -> tuple[str, int]:
         target.begin(write=True) as txn,
     ):
         file_permissions(old_file, os.path.dirname(file) or os.curdir).apply(target.path())
-        return file, copy_databases(source, txn, for_run)
+        return file, copy_databases(source, txn, for_run, compress)

@@ -11,6 +11,7 @@ from typing import Any
 from ._engine import Transaction, _Database
 from ._environment import Environment
 from ._errors import CorruptedError
+from ._sampling import Sample, draw_sample
 from ._staging import new_database
 from ._system_errors import system_error
 from ._trees import MAIN_TREE
@@ -22,12 +23,19 @@ Entry = tuple[bytes | memoryview, bytes | memoryview]
 
 
 def append_all(
-    txn: Transaction[Any], tree: bytes | None, entries: Iterable[Entry], progress: Callable[[int], None] | None = None
+    txn: Transaction[Any], tree: bytes | None, entries: Iterable[Entry], sample: Sample | None = None,
+    progress: Callable[[int], None] | None = None,
 ) -> int:
-    """Fill a new tree, or the main database, with sorted entries in their stored form. Return their number."""
-    if tree is not None:
-        txn._create_tree(tree)
-    cursor, rest, total = txn.cursor(_Database(txn.env, tree)), iter(entries), 0
+    """Fill a new tree, or the main database, with sorted entries in their stored form. Return their number.
+
+    With a sample of the entries, the tree is compressed.
+    """
+    db = _Database(txn.env, tree)
+    if tree or sample:
+        txn._create_tree(tree or MAIN_TREE, compressed=sample is not None)
+    if sample and sample.values:
+        txn._train(db, sample.values, sample.total_bytes)
+    cursor, rest, total = txn.cursor(db), iter(entries), 0
     while True:
         consumed, added = cursor.putmulti(itertools.islice(rest, BATCH_ENTRIES), append=True)
         if added < consumed:
@@ -45,7 +53,8 @@ def copy_entries(snapshot: Transaction[Any], target: Environment) -> None:
     with target.begin(write=True) as txn:
         # dbs() would hide the marks that record flags.
         for tree in [None, *(name for name in snapshot._tree_names() if name != MAIN_TREE)]:
-            append_all(txn, tree, snapshot.cursor(_Database(snapshot.env, tree)))
+            db = _Database(snapshot.env, tree)
+            append_all(txn, tree, snapshot.cursor(db), draw_sample(snapshot, db) if snapshot._is_compressed(db) else None)
 
 
 @contextlib.contextmanager
