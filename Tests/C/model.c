@@ -1,5 +1,5 @@
 /* Random operations, compared with arrays. A key is a number, and so is a value: 0 stands for none. */
-#include "check.h"
+#include "sentences.h"
 
 enum { TREES = 3, KEYS = 600, NEW = -2, BEFORE_FIRST = -1, AFTER_LAST = KEYS };
 
@@ -18,6 +18,8 @@ typedef struct {
 /* The long names make two trees share a root. */
 static const char *names[TREES] = {NULL, "the first tree with a name of more than 31 bytes", "the second tree with such a long name"};
 static nt_tree *trees[TREES];
+/* NT_COMPRESSED or 0. */
+static uint32_t compression;
 
 static uint32_t below(uint32_t limit) {
   seed = seed * 6364136223846793005ull + 1442695040888963407ull;
@@ -36,6 +38,12 @@ static nt_bytes key_of(int key) {
 
 static nt_bytes value_of(uint32_t value) {
   static unsigned char pool[20000];
+  static char words[4][20000];
+  if (compression && value % 5) {
+    char *own = words[value / 5 % 4];
+    if (!*own) write_sentence(own, sizeof *words, value / 5 % 4, 0);
+    return bytes(own + value % 1000, value % 3 ? value % 600 : value % 19000);
+  }
   if (!pool[1]) for (size_t i = 0; i < sizeof pool; i++) pool[i] = i * 7 + i / 256;
   return bytes(pool + value % 1000, value % 20 ? value % 150 : value % 19000);
 }
@@ -112,6 +120,7 @@ static void read_something(view *view) {
   CHECK(count == 0);
   if (!below(4)) skip_group(view, tree, below(2) ? 1 : -1);
   int op = below(3) ? NT_NEXT + (int)below(2) : (int)below(6);
+  if (compression && !below(4)) OK(nt_cursor_expect(view->cursors[tree], below(60)));
   /* A run of steps crosses leaves. */
   for (int moves = below(20) ? 1 : below(60); moves > 0; moves--) move_cursor(view, tree, op);
 }
@@ -121,6 +130,16 @@ static void delete_at_cursor(view *view, int tree) {
   int at = view->positions[tree], exists = at >= 0 && at < KEYS && values[at];
   GIVES(exists ? NT_OK : NT_NOT_FOUND, nt_cursor_delete(view->cursors[tree]));
   if (exists) values[at] = 0;
+}
+
+/* Leaves an empty tree that is plain, or has a dictionary that suits some of the values, or has none yet. */
+static void choose_form(nt_txn *txn, int tree) {
+  nt_tree *handle;
+  uint32_t form = below(8);
+  OK(nt_tree_open(txn, names[tree], NT_CREATE | (form ? NT_COMPRESSED : 0), &handle));
+  int is_compressed;
+  OK(nt_tree_is_compressed(txn, trees[tree], &is_compressed));
+  if (form > 3) GIVES(is_compressed ? NT_OK : NT_INVALID, try_train(txn, trees[tree], form % 4, 0));
 }
 
 static void edit_something(view *view) {
@@ -144,7 +163,8 @@ static void edit_something(view *view) {
     delete_at_cursor(view, tree);
   } else {
     OK((below(2) ? nt_tree_clear : nt_tree_drop)(view->txn, trees[tree]));
-    if (names[tree]) create_tree(view->txn, names[tree]);
+    if (compression) choose_form(view->txn, tree);
+    else if (names[tree]) create_tree(view->txn, names[tree]);
     memset(values, 0, KEYS * sizeof *values);
   }
 }
@@ -205,9 +225,11 @@ static void compare_with_model(void (*edit)(view *), int rounds) {
   static model committed;
   static view reader, writer;
   for (int opens = 0; opens < 5; opens++) {
-    nt_db *db = open_db("db");
+    nt_db *db;
+    OK(try_open("db", NT_CREATE | compression, &db));
     nt_txn *txn = begin(db, NT_WRITE);
-    for (int tree = 1; tree < TREES; tree++) trees[tree] = create_tree(txn, names[tree]);
+    if (compression) create_compressed(txn, NULL);
+    for (int tree = 1; tree < TREES; tree++) OK(nt_tree_open(txn, names[tree], NT_CREATE | compression, &trees[tree]));
     OK(nt_commit(txn));
     for (int round = 0; round < rounds; round++) {
       open_view(&reader, db, 0, &committed);
@@ -227,4 +249,16 @@ static void random_operations(void) { compare_with_model(random_edits, 100); }
 
 static void deleting_cursors_keep_their_position_across_merges(void) { compare_with_model(delete_runs, 30); }
 
-const test model_tests[] = {TEST(random_operations), TEST(deleting_cursors_keep_their_position_across_merges), {0}};
+/* A refill makes a tree large enough to train itself, under the open cursors. */
+static void edits_across_trainings(view *view) {
+  if (!below(3)) refill(view, below(TREES));
+  (below(4) ? random_edits : delete_runs)(view);
+}
+
+static void random_operations_on_compressed_trees(void) {
+  compression = NT_COMPRESSED;
+  compare_with_model(edits_across_trainings, 30);
+}
+
+const test model_tests[] = {TEST(random_operations), TEST(deleting_cursors_keep_their_position_across_merges),
+                            TEST(random_operations_on_compressed_trees), {0}};

@@ -4,7 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "../check.h"
+#include "../sentences.h"
 
 /* glibc maps 32 MiB or more separately, so such a value cannot fragment the heap. */
 enum { MIB = 1 << 20, LARGE = 32 * MIB };
@@ -41,6 +41,18 @@ static int long_key(nt_txn *txn) {
   int code = nt_put(txn, tree, bytes(zeros, 4 * MIB), text("value"), 0);
   if (code == NT_OK) code = nt_cursor_get(cursor, NT_FIRST, &key, NULL);
   nt_cursor_close(cursor);
+  return code;
+}
+
+/* The tree trains itself, and then encodes and decodes. */
+static int compressed_values(nt_txn *txn) {
+  nt_tree *tree = create_compressed(txn, "compressed");
+  nt_bytes value;
+  int code = NT_OK;
+  for (uint32_t i = 0; i < 20 && code == NT_OK; i++) {
+    code = nt_put(txn, tree, bytes(&i, sizeof i), write_sentence(zeros, i < 19 ? MIB / 10 : 16 * MIB, 0, i), 0);
+    if (code == NT_OK) code = nt_get(txn, tree, bytes(&i, sizeof i), &value);
+  }
   return code;
 }
 
@@ -92,6 +104,7 @@ static void no_limit_kills_a_transaction_of_one_page_values(void) { sweep(small_
 static void no_limit_kills_a_transaction_of_medium_values(void) { sweep(medium_runs); }
 static void no_limit_kills_a_transaction_of_a_large_value(void) { sweep(large_value); }
 static void no_limit_kills_a_transaction_with_a_long_key(void) { sweep(long_key); }
+static void no_limit_kills_a_transaction_that_trains(void) { sweep(compressed_values); }
 
 static void a_large_value_is_copied_once(void) {
   CHECK((zeros = calloc(1, LARGE)));
@@ -161,8 +174,8 @@ static const test limit_tests[] = {
     TEST(no_limit_kills_a_transaction_of_medium_values), TEST(no_limit_kills_a_transaction_of_a_large_value),
     TEST(no_limit_kills_a_transaction_with_a_long_key),  TEST(a_large_value_is_copied_once),
     TEST(many_databases_open_under_a_data_limit),        TEST(no_limit_kills_a_program_that_opens_databases),
-    TEST(a_commit_syncs_itself_without_room_for_a_thread), {0}};
+    TEST(a_commit_syncs_itself_without_room_for_a_thread), TEST(no_limit_kills_a_transaction_that_trains), {0}};
 
-extern const test reader_tests[];
+extern const test reader_tests[], compression_tests[];
 
-const test *const test_lists[] = {limit_tests, reader_tests, NULL};
+const test *const test_lists[] = {limit_tests, reader_tests, compression_tests, NULL};
