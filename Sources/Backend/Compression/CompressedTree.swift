@@ -58,7 +58,7 @@ package struct CompressedTree: ~Copyable {
   private var tables = InlineArray<16, SymbolTable?>(repeating: nil)
   /// The writer's index of the newest dictionary.
   var matcher: SymbolMatcher?
-  /// The bytes that the writer may put before it estimates the tree's size. Nil in a new transaction.
+  /// The bytes that the writer may put before it estimates the tree's size. Nil in a new transaction, and after a training.
   var untilEstimate: Int64?
 
   init(
@@ -87,7 +87,7 @@ package struct CompressedTree: ~Copyable {
       (views[number], tables[number]) = (nil, nil)
       matcher = nil
     }
-    if version.transaction != source.version.transaction { untilEstimate = nil }
+    if version.transaction != source.version.transaction || new?.dueBytes != record?.dueBytes { untilEstimate = nil }
     (self.source, version, slice, place, record) = (source, source.version, found.slice, found.place, new)
   }
 
@@ -102,7 +102,8 @@ package struct CompressedTree: ~Copyable {
     Forks.delay()
     defer { Forks.allow() }
     let table = try cache.table(id: record.ids[number]) { () throws(DatabaseError) in
-      guard let stored = try source.entry(DictionaryRecord.key(number, of: utf8)), let table = try SymbolTable(stored: stored)
+      guard let stored = try source.entry(DictionaryRecord.key(number, of: utf8)),
+        let table = try SymbolTable(stored: stored)
       else { throw undecodable }
       return table
     }
@@ -162,7 +163,13 @@ package struct CompressedTree: ~Copyable {
     }
   }
 
-  // MARK: Statistics
+  // MARK: Checks and statistics
+
+  /// Puts need the record and the newest dictionary even if no value does.
+  mutating func checkDictionaries() throws(DatabaseError) {
+    guard let count = record?.count else { throw undecodable }
+    for number in 1..<count + 1 { _ = try table(number) }
+  }
 
   /// The sizes of the dictionaries.
   func dictionarySizes() throws(DatabaseError) -> [Int] {

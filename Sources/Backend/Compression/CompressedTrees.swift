@@ -27,7 +27,9 @@ package struct CompressedTrees: ~Copyable {
   package func trim() { buffer?.pointee.trim() }
 
   /// Nil if the snapshot has no compressed tree of that name. The result is valid while the snapshot is pinned.
-  package mutating func find(_ name: UnsafeRawBufferPointer, in snapshot: SnapshotView, of database: @autoclosure () -> Database)
+  package mutating func find(
+    _ name: UnsafeRawBufferPointer, in snapshot: SnapshotView, of database: @autoclosure () -> Database
+  )
     throws(DatabaseError) -> CompressedPointer?
   {
     try find(name, in: .snapshot(snapshot), database().dictionaries)

@@ -5,7 +5,7 @@ import NeedletailThreads
 /// What the tree of dictionaries holds about one compressed tree.
 struct DictionaryRecord {
   /// The size of all values at which the tree trains again.
-  var dueBytes: UInt64 = 1 << 20
+  var dueBytes: UInt64 = 256 << 10
   private(set) var count = 0
   /// Random, because a cleared tree or an aborted update uses a dictionary's number again. The numbers count from 1.
   private(set) var ids = InlineArray<16, UInt64>(repeating: 0)

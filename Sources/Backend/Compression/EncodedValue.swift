@@ -14,6 +14,7 @@ enum EncodedValue {
   private static var marker: UInt8 { 0xC1 }
   /// The marker, and a varint of 35 bits.
   private static var headerMax: Int { 6 }
+  private static var partMax: Int { 64 << 10 }
   static var dictionariesMax: Int { 15 }
 
   /// Nil if the header is invalid.
@@ -65,25 +66,28 @@ enum EncodedValue {
   ) throws(DatabaseError) -> UnsafeRawBufferPointer? {
     guard let source = value.baseAddress else { return nil }
     let (length, sizeMax) = (value.count, value.count - value.count / 8)
-    // The copy has the padding that a search needs. Afterwards it receives the decoded codes.
-    let padding = max(SymbolMatcher.padding, SymbolTable.View.slack)
-    let text = try buffer.room(bytes: length + padding + headerMax + sizeMax).baseAddress.unsafelyUnwrapped
-    text.copyMemory(from: source, byteCount: length)
-    (text + length).initializeMemory(as: UInt8.self, repeating: 0, count: SymbolMatcher.padding)
-    let stored = text + length + padding
-    let start = writeHeader(length << 4 | dictionary, to: stored)
-    var (read, size) = (0, start)
-    while read < length {
-      // The second test gives up early on random bytes, whose codes take twice their space.
-      guard size &+ 2 <= sizeMax, size <= read &+ length / 8 &+ 32 else { return nil }
-      let symbol = matcher.longest(text + read, count: length &- read)
-      stored.storeBytes(of: UInt16(truncatingIfNeeded: symbol.code).littleEndian, toByteOffset: size, as: UInt16.self)
-      (read, size) = (read &+ symbol.length, size &+ 2)
+    // Each part of the value is copied, because a search needs padding. Its codes are then decoded to that place.
+    let textSize = min(length, partMax) + max(SymbolMatcher.padding, SymbolTable.View.slack)
+    let text = try buffer.room(bytes: textSize + headerMax + sizeMax).baseAddress.unsafelyUnwrapped
+    let stored = text + textSize
+    var size = writeHeader(length << 4 | dictionary, to: stored)
+    for start in stride(from: 0, to: length, by: partMax) {
+      let (count, codes) = (min(partMax, length - start), size)
+      text.copyMemory(from: source + start, byteCount: count)
+      (text + count).initializeMemory(as: UInt8.self, repeating: 0, count: SymbolMatcher.padding)
+      var read = 0
+      while read < count {
+        // The second test gives up early on random bytes, whose codes take twice their space.
+        guard size &+ 2 <= sizeMax, size <= start &+ read &+ length / 8 &+ 32 else { return nil }
+        let symbol = matcher.longest(text + read, count: count &- read)
+        stored.storeBytes(of: UInt16(truncatingIfNeeded: symbol.code).littleEndian, toByteOffset: size, as: UInt16.self)
+        (read, size) = (read &+ symbol.length, size &+ 2)
+      }
+      guard table.decode(stored + codes, count: (size - codes) / 2, to: text, length: count),
+        memcmp(text, source + start, count) == 0
+      else { return nil }
     }
-    guard table.decode(stored + start, count: (size - start) / 2, to: text, length: length), size <= sizeMax,
-      memcmp(text, source, length) == 0
-    else { return nil }
-    return UnsafeRawBufferPointer(start: stored, count: size)
+    return size <= sizeMax ? UnsafeRawBufferPointer(start: stored, count: size) : nil
   }
 
   /// Returns its size.

@@ -17,6 +17,16 @@ extension SnapshotView {
 
   package func isCompressed(_ name: String) throws -> Bool { try withTree(named: name) { $1 != nil } }
 
+  /// Whether any value of the tree is not empty.
+  package func hasValues(in name: String) throws -> Bool {
+    try withTree(named: name) { slice, _ in
+      var scan = BoundedScan(slice, reversed: false)
+      try scan.begin(from: noKey, to: nil)
+      while let (_, value) = try scan.next() { if !value.isEmpty { return true } }
+      return false
+    }
+  }
+
   /// Visits a tree's keys and decoded values in order. A value that cannot be decoded throws, unless `skip` takes its place.
   package func forEachEntry(
     of name: String, skip: (() -> Void)? = nil, _ visit: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) throws -> Void
@@ -29,6 +39,16 @@ extension SnapshotView {
           return skip()
         }
         try visit(key, decoded)
+      }
+    }
+  }
+
+  /// Throws unless all dictionaries and values of the compressed trees can be decoded.
+  package func checkCompressedTrees() throws {
+    for name in try allTreeNames() where try isCompressed(name) {
+      try withTree(named: name) { slice, tree in
+        try tree?.pointee.checkDictionaries()
+        try slice.forEach { _ = try tree?.pointee.decode($1) }
       }
     }
   }
@@ -52,7 +72,9 @@ extension SnapshotView {
     do {
       try withTree(named: name) { slice, tree in
         try tree?.pointee.addDictionaries(to: &statistics)
-        try slice.forEach { statistics.uncompressedValueBytes += UInt64(try tree?.pointee.parse($1).length ?? $1.count) }
+        try slice.forEach {
+          statistics.uncompressedValueBytes += UInt64(try tree?.pointee.parse($1).length ?? $1.count)
+        }
       }
     } catch {
       throw error as? DatabaseError ?? .undecodable(tree: name)

@@ -28,7 +28,7 @@ struct SymbolMatcher: ~Copyable {
   init(_ table: SymbolTable.View) throws(DatabaseError) {
     try self.init(capacity: table.count)
     for code in SymbolTable.singles..<table.count {
-      add(table[code].baseAddress.unsafelyUnwrapped, length: table[code].count, code: code)
+      add(table[code].start, length: table[code].count, code: code)
     }
   }
 
@@ -52,7 +52,9 @@ struct SymbolMatcher: ~Copyable {
   }
 
   /// The hash of a symbol, from that of its group and up to 3 more bytes.
-  @inline(__always) private static func finish(_ hash: UInt64, _ text: UnsafeRawPointer, group: Int, extra: Int) -> UInt64 {
+  @inline(__always) private static func finish(_ hash: UInt64, _ text: UnsafeRawPointer, group: Int, extra: Int)
+    -> UInt64
+  {
     let word = UInt32(littleEndian: text.loadUnaligned(fromByteOffset: 4 &* group &+ 2, as: UInt32.self))
     let end = UInt32(1) &<< (8 &* extra)
     return mix(hash, word & (end &- 1) | end)

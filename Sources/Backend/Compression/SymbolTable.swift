@@ -19,7 +19,8 @@ final class SymbolTable: @unchecked Sendable {
     let count = Int(UInt16(littleEndian: stored.loadUnaligned(as: UInt16.self)))
     guard count <= Self.countMax - Self.singles, count <= stored.count - 2 else { return nil }
     let (lengths, text) = (stored[2..<2 + count], UnsafeRawBufferPointer(rebasing: stored[(2 + count)...]))
-    guard lengths.allSatisfy({ 2...Self.lengthMax ~= Int($0) }), lengths.reduce(0, { $0 + Int($1) }) == text.count else {
+    guard lengths.allSatisfy({ 2...Self.lengthMax ~= Int($0) }), lengths.reduce(0, { $0 + Int($1) }) == text.count
+    else {
       return nil
     }
     let start = 4 * (Self.singles + count)
@@ -48,22 +49,33 @@ final class SymbolTable: @unchecked Sendable {
     fileprivate let memory: UnsafeRawPointer
     let count: Int
 
-    @inline(__always) subscript(code: Int) -> UnsafeRawBufferPointer {
+    @inline(__always) subscript(code: Int) -> (start: UnsafeRawPointer, count: Int) {
       let entry = Int(memory.load(fromByteOffset: 4 &* code, as: UInt32.self))
-      return UnsafeRawBufferPointer(start: memory + entry >> 8, count: entry & 0xFF)
+      return (memory + entry >> 8, entry & 0xFF)
     }
 
     /// Returns false unless the codes are valid and stand for exactly `length` bytes.
-    @inline(__always)
-    func decode(_ codes: UnsafeRawPointer, count codeCount: Int, to output: UnsafeMutableRawPointer, length: Int) -> Bool {
+    @inline(__always) func decode(
+      _ codes: UnsafeRawPointer, count: Int, to output: UnsafeMutableRawPointer, length: Int
+    ) -> Bool {
+      // Unaligned stores limit the speed. If few symbols are long, a branch for them is cheaper than a second store.
+      length < 6 &* count
+        ? decode(codes, count, output, length, expectsShort: true)
+        : decode(codes, count, output, length, expectsShort: false)
+    }
+
+    @inline(__always) private func decode(
+      _ codes: UnsafeRawPointer, _ codeCount: Int, _ output: UnsafeMutableRawPointer, _ length: Int, expectsShort: Bool
+    ) -> Bool {
       var (next, written) = (0, 0)
       @inline(__always) func copySymbol() -> Bool {
         let code = Int(UInt16(littleEndian: codes.loadUnaligned(fromByteOffset: 2 &* next, as: UInt16.self)))
         guard _fastPath(code < count) else { return false }
-        let entry = Int(memory.load(fromByteOffset: 4 &* code, as: UInt32.self))
-        // A fixed size needs no loop. The next symbol overwrites the excess.
-        memcpy(output + written, memory + entry >> 8, SymbolTable.lengthMax)
-        (next, written) = (next &+ 1, written &+ entry & 0xFF)
+        let (symbol, size) = self[code]
+        // Fixed sizes need no loop. The next symbol overwrites the excess.
+        memcpy(output + written, symbol, 16)
+        if !expectsShort || _slowPath(size > 16) { memcpy(output + written + 16, symbol + 16, 16) }
+        (next, written) = (next &+ 1, written &+ size)
         return true
       }
       while next &+ 4 <= codeCount {

@@ -56,7 +56,9 @@ struct SymbolTrainer: ~Copyable {
       // Random bytes would fill the dictionary with their pairs.
       if gain > -64 { pieces.append(piece) }
     }
-    let kept = symbols.indices.dropFirst(SymbolTable.singles).filter { $0 >= known || symbols[$0].uses >= Self.usesToStay }
+    let kept = symbols.indices.dropFirst(SymbolTable.singles).filter {
+      $0 >= known || symbols[$0].uses >= Self.usesToStay
+    }
     // Frequent symbols come first, so that they share cache lines in the decoder.
     replaceSymbols(with: kept.map { symbols[$0] }.sorted { $0.uses > $1.uses })
     return saved

@@ -27,7 +27,9 @@ package struct TrainingSample {
     try Allocation.checkRoom(forArrayOf: 4 * size.bytes)
     text.reserveCapacity(size.bytes + SymbolMatcher.padding)
     let (strata, shift) = (min(size.strata, count), scramble(seed) % count)
-    func start(of stratum: UInt64) -> UInt64 { strata.dividingFullWidth(stratum.multipliedFullWidth(by: count)).quotient }
+    func start(of stratum: UInt64) -> UInt64 {
+      strata.dividingFullWidth(stratum.multipliedFullWidth(by: count)).quotient
+    }
     var total = 0.0
     for i in 0..<strata {
       // The prime mixes the strata, because the trainer favours the first pieces.

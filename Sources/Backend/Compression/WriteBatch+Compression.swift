@@ -74,7 +74,9 @@ extension WriteBatch {
     if let number = tree.pointee.record?.count, number > 0 {
       let table = try tree.pointee.table(number)
       if tree.pointee.matcher == nil { tree.pointee.matcher = try SymbolMatcher(table) }
-      if let stored = try EncodedValue.encode(value, dictionary: number, table, tree.pointee.matcher!, &compression.encoded) {
+      if let stored = try EncodedValue.encode(
+        value, dictionary: number, table, tree.pointee.matcher!, &compression.encoded)
+      {
         return stored
       }
     }
@@ -97,7 +99,11 @@ extension WriteBatch {
     let (slice, seed) = (try slice(tree.pointee.place), transaction &+ edits)
     let estimate = try TrainingSample(.estimate, of: slice, tree, seed: seed).totalBytes
     guard max(estimate, UInt64(bytes)) >= record.dueBytes, hasRoomForDictionary else { return }
-    try train(tree, on: TrainingSample(.training, of: slice, tree, seed: seed))
+    let sample = try TrainingSample(.training, of: slice, tree, seed: seed)
+    // The estimate may have been too high. A tree that does not grow must still stop training.
+    try add(
+      SymbolTrainer.dictionary(for: sample), to: tree.pointee.name, record,
+      treeBytes: max(sample.totalBytes, record.dueBytes / 2))
   }
 
   /// A dictionary must not take the pages that the commit needs.
@@ -106,26 +112,29 @@ extension WriteBatch {
     return room.free + room.growth >= scratch.liveCount + scratch.overflowPages + (4 << 20) >> geometry.shift
   }
 
-  /// Adds a dictionary if it makes the sample smaller. Either way, the tree trains again at four times its size.
-  private func train(_ tree: CompressedPointer, on sample: TrainingSample) throws(DatabaseError) {
-    guard var record = tree.pointee.record else { throw .undecodable(tree: tree.pointee.name) }
-    let name = tree.pointee.name
-    if let dictionary = try SymbolTrainer.dictionary(for: sample) {
-      record.addDictionary()
-      try store(dictionary, number: record.count, of: name)
-    }
-    record.dueBytes = max(record.dueBytes, 4 * min(sample.totalBytes, 1 << 60))
-    try store(record.stored, number: 0, of: name)
-  }
-
   /// Replaces the dictionaries of an empty compressed tree. Returns false for any other tree.
   func train(emptyTree name: String, on sample: TrainingSample) throws(DatabaseError) -> Bool {
-    guard let old = try compressedTree(named: name), try slice(old.pointee.place).count() == 0 else { return false }
+    guard let tree = try compressedTree(named: name), try slice(tree.pointee.place).count() == 0 else { return false }
     Forks.delay()
     defer { Forks.allow() }
     try resetDictionaries(of: name)
-    if let tree = try compressedTree(named: name) { try train(tree, on: sample) }
+    // After a useless sample, the tree trains itself as usual.
+    guard let dictionary = try SymbolTrainer.dictionary(for: sample) else { return true }
+    try add(dictionary, to: name, DictionaryRecord(), treeBytes: sample.totalBytes)
     return true
+  }
+
+  /// Records a training, which may have found no useful dictionary. The next is due at four times the tree's size.
+  private func add(_ dictionary: [UInt8]?, to name: String, _ old: DictionaryRecord, treeBytes: UInt64)
+    throws(DatabaseError)
+  {
+    var record = old
+    if let dictionary {
+      record.addDictionary()
+      try store(dictionary, number: record.count, of: name)
+    }
+    record.dueBytes = max(record.dueBytes, 4 * min(treeBytes, 1 << 60))
+    try store(record.stored, number: 0, of: name)
   }
 
   // MARK: The tree of dictionaries

@@ -210,7 +210,8 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   }
 
   /// As `slice`, for a compressed tree.
-  @inline(never) package func compressedTree(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck) throws
+  @inline(never) package func compressedTree(named name: String, keyType: ObjectIdentifier, _ check: KeyTypeCheck)
+    throws
     -> CompressedPointer?
   {
     guard let tree = try compressedTree(named: name) else { return nil }
@@ -229,7 +230,9 @@ public struct ReadTransaction: ~Copyable, ~Escapable {
   }
 
   @inline(never)
-  private func checkKeyType(_ keyType: ObjectIdentifier, _ name: String, _ slice: TreeSlice, _ check: KeyTypeCheck) throws {
+  private func checkKeyType(_ keyType: ObjectIdentifier, _ name: String, _ slice: TreeSlice, _ check: KeyTypeCheck)
+    throws
+  {
     let view = try view()
     try place.pointee.keyTypes.enter(view)
     guard !place.pointee.keyTypes.contains(keyType, slice, in: snapshot) else { return }

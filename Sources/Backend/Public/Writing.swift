@@ -187,7 +187,9 @@ extension Update {
   @inline(__always) package func putValue(_ key: RawSpan, _ value: RawSpan, in tree: TreeName, appends: Bool = false)
     throws(DatabaseError)
   {
-    guard _slowPath(tree.isCompressed) else { return appends ? try append(key, value, in: tree) : try put(key, value, in: tree) }
+    guard _slowPath(tree.isCompressed) else {
+      return appends ? try append(key, value, in: tree) : try put(key, value, in: tree)
+    }
     guard let compressed = try compressedTree(named: tree.name) else { throw .noSuchTree(tree.name) }
     try batch.put(key.withUnsafeBytes { $0 }, value.withUnsafeBytes { $0 }, in: compressed, appends: appends)
   }
@@ -207,7 +209,8 @@ extension Update {
   }
 
   /// Returns false unless the tree is compressed and empty.
-  @discardableResult package func train(emptyTree name: String, on sample: TrainingSample) throws(DatabaseError) -> Bool {
+  @discardableResult package func train(emptyTree name: String, on sample: TrainingSample) throws(DatabaseError) -> Bool
+  {
     try batch.train(emptyTree: name, on: sample)
   }
 

@@ -30,7 +30,9 @@ nonisolated(unsafe) private var warningHandler: (@convention(c) (UnsafePointer<C
     let name = String(systemPath: path)
     let settings = try DatabaseOptions(options)
     let acceptsCompressed = Int(options?.pointee.flags ?? 0) & NT_COMPRESSED != 0
-    db.pointee = try makeHandle(name, settings, acceptsCompressed) { () throws(DatabaseError) in try Database.open(name, settings) }
+    db.pointee = try makeHandle(name, settings, acceptsCompressed) { () throws(DatabaseError) in
+      try Database.open(name, settings)
+    }
     return NT_OK
   }
 }
@@ -52,7 +54,9 @@ nonisolated(unsafe) private var warningHandler: (@convention(c) (UnsafePointer<C
       parents.closeInheritedDescriptors()
       return NT_OK
     }
-    db.pointee = try makeHandle(parents.filePath, parents.options, handle.pointee.trees.acceptsCompressed) { () throws(DatabaseError) in try parents.reopen() }
+    db.pointee = try makeHandle(parents.filePath, parents.options, handle.pointee.trees.acceptsCompressed) {
+      () throws(DatabaseError) in try parents.reopen()
+    }
     return NT_OK
   }
 }
@@ -60,7 +64,10 @@ nonisolated(unsafe) private var warningHandler: (@convention(c) (UnsafePointer<C
 private func makeHandle(
   _ path: String, _ options: DatabaseOptions, _ acceptsCompressed: Bool, open: () throws(DatabaseError) -> Database
 ) throws(Failure) -> OpaquePointer {
-  do { return OpaquePointer(DatabasePointer.make(try open(), isReadOnly: options.readOnly, acceptsCompressed: acceptsCompressed)) } catch {
+  do {
+    return OpaquePointer(
+      DatabasePointer.make(try open(), isReadOnly: options.readOnly, acceptsCompressed: acceptsCompressed))
+  } catch {
     guard case .inUse = error else { throw Failure(error) }
     throw Failure(NT_BUSY, "\(path) \(SharingReport.conflict(at: path, options))")
   }
@@ -77,7 +84,8 @@ extension DatabaseOptions {
     }
     let flags = try Flags(
       options.pointee.flags,
-      allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS | NT_NO_WARMING | NT_MANUAL_SYNC | NT_COMPRESSED)
+      allowed: NT_CREATE | NT_READ_ONLY | NT_SHARED | NT_IMMUTABLE | NT_TAKE_TURNS | NT_NO_WARMING | NT_MANUAL_SYNC
+        | NT_COMPRESSED)
     shared = flags.hasAny(NT_SHARED | NT_TAKE_TURNS)
     takesTurns = flags.hasAny(NT_TAKE_TURNS)
     immutable = flags.hasAny(NT_IMMUTABLE)

@@ -133,7 +133,9 @@ private func getGroup(
     let write = try transaction.beginEdit()
     let tree = transaction.tree(tree)
     var (known, compressed) = (transaction.cachedPlace(of: tree, write), CompressedPointer?.none)
-    if _slowPath(known == nil) { (known, compressed) = (try transaction.findPlace(of: tree, write), transaction.decoder(of: tree)) }
+    if _slowPath(known == nil) {
+      (known, compressed) = (try transaction.findPlace(of: tree, write), transaction.decoder(of: tree))
+    }
     return try engine { () throws(DatabaseError) in
       if flags.hasAny(NT_NO_OVERWRITE), !flags.hasAny(NT_APPEND), try write.slice(known).contains(key) {
         return NT_EXISTS

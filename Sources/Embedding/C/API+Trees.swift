@@ -36,7 +36,9 @@ private func openTree(
   try transaction.checkHasTrees()
   let flags = try Flags(flags, allowed: NT_CREATE | NT_COMPRESSED)
   let accepts = flags.hasAny(NT_COMPRESSED) || transaction.pointee.defaultTree.pointee.acceptsCompressed
-  if transaction.isReading, let known = knownTree(name, accepts, in: transaction), (try? transaction.slice(of: known)) != nil {
+  if transaction.isReading, let known = knownTree(name, accepts, in: transaction),
+    (try? transaction.slice(of: known)) != nil
+  {
     tree.pointee = OpaquePointer(known)
     return true
   }
@@ -65,13 +67,17 @@ private func knownTree(_ name: UnsafeRawBufferPointer?, _ acceptsCompressed: Boo
   return transaction.pointee.owner.pointee.trees.known(name, acceptsCompressed: acceptsCompressed)
 }
 
-private func exists(_ name: String, _ acceptsCompressed: Bool, in transaction: TransactionPointer) throws(Failure) -> Bool {
+private func exists(_ name: String, _ acceptsCompressed: Bool, in transaction: TransactionPointer) throws(Failure)
+  -> Bool
+{
   let isPlain = try engine { () throws(DatabaseError) in
     if let write = transaction.pointee.write { return try write.place(named: name) != nil }
     return try transaction.pointee.snapshot?.slice(named: name) != nil
   }
   if isPlain { return true }
-  return try name.withNameBytes { (name) throws(Failure) in try transaction.findCompressed(name, accepts: acceptsCompressed) }
+  return try name.withNameBytes { (name) throws(Failure) in
+    try transaction.findCompressed(name, accepts: acceptsCompressed)
+  }
     != nil
 }
 

@@ -54,10 +54,13 @@ extension CursorPointer {
   @inline(__always) static func make(_ transaction: TransactionPointer, _ tree: TreePointer) throws(Failure)
     -> CursorPointer
   {
-    let slice = try transaction.slice(of: tree)
+    let plain = transaction.cachedSlice(of: tree)
+    let slice = if let plain { plain } else { try transaction.slice(of: tree) }
     let cursor = transaction.pointee.spareCursor.take() ?? allocate(transaction.pointee.home, tree, slice)
     cursor.pointee.entries.reset(to: slice)
-    if let decoder = transaction.decoder(of: tree) { (cursor.pointee.decoder, cursor.pointee.isUnusual) = (decoder, true) }
+    if plain == nil, let decoder = transaction.decoder(of: tree) {
+      (cursor.pointee.decoder, cursor.pointee.isUnusual) = (decoder, true)
+    }
     (cursor.pointee.transaction, cursor.pointee.tree) = (transaction, tree)
     (cursor.pointee.edits, cursor.pointee.position) = (transaction.pointee.edits, .new)
     (cursor.pointee.previous, cursor.pointee.next) = (nil, transaction.pointee.cursors)
@@ -165,7 +168,8 @@ extension CursorPointer {
     pointee.canStep = false
     if _slowPath(isStale) { try renew(in: transaction) }
     if _slowPath(pointee.isUnusual) {
-      return try performUnusual(operation, target: target, group: group, isStale: isStale, in: transaction, value: value)
+      return try performUnusual(
+        operation, target: target, group: group, isStale: isStale, in: transaction, value: value)
     }
     return try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value)
   }
@@ -182,7 +186,8 @@ extension CursorPointer {
     defer { pointee.canStep = false }
     var stored = nt_bytes()
     let isOnEntry = try withUnsafeMutablePointer(to: &stored) { (stored) throws(Failure) in
-      try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value == nil ? nil : stored)
+      try perform(
+        operation, target: target, group: group, isStale: isStale, in: transaction, stored: value == nil ? nil : stored)
     }
     guard isOnEntry, let value else { return isOnEntry }
     value.pointee = try engine { () throws(DatabaseError) in
@@ -247,6 +252,7 @@ extension CursorPointer {
     let slice = try transaction.slice(of: pointee.tree)
     pointee.entries.reset(to: slice)
     pointee.decoder = transaction.decoder(of: pointee.tree)
+    if pointee.decoder == nil { pointee.decoded.free() }
     pointee.isUnusual = pointee.decoder != nil || pointee.scan != .absent
   }
 

@@ -24,7 +24,10 @@ struct DatabaseHandle: ~Copyable {
 }
 
 extension DatabasePointer {
-  static func make(_ database: Database, isReadOnly: Bool, acceptsCompressed: Bool = false, local: UnsafeMutablePointer<LocalSource>? = nil)
+  static func make(
+    _ database: Database, isReadOnly: Bool, acceptsCompressed: Bool = false,
+    local: UnsafeMutablePointer<LocalSource>? = nil
+  )
     -> DatabasePointer
   {
     let handle = allocate(capacity: 1)

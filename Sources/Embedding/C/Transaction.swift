@@ -164,7 +164,8 @@ extension TransactionPointer {
   /// Only that of a plain tree is cached.
   @inline(__always) func cachedPlace(of tree: TreePointer, _ write: OpenWrite) -> TreePlace? {
     let cached = pointee.trees.entries + pointee.trees.index(of: tree)
-    return cached.pointee.tree == tree && cached.pointee.version == write.treeSlotGeneration ? cached.pointee.place : nil
+    return cached.pointee.tree == tree && cached.pointee.version == write.treeSlotGeneration
+      ? cached.pointee.place : nil
   }
 
   @inline(never) func findPlace(of tree: TreePointer, _ write: OpenWrite) throws(Failure) -> TreePlace? {
@@ -172,14 +173,17 @@ extension TransactionPointer {
     let plain = try engine { () throws(DatabaseError) in try write.place(named: tree.pointee.name) }
     let compressed = plain == nil ? try compressedTree(tree) : nil
     let index = pointee.trees.claim(for: tree)
-    pointee.trees.entries[index] = .init(tree: tree, version: write.treeSlotGeneration, place: plain, compressed: compressed)
+    pointee.trees.entries[index] = .init(
+      tree: tree, version: write.treeSlotGeneration, place: plain, compressed: compressed)
     return plain ?? compressed?.pointee.place
   }
 
   /// For a name that no plain tree has. Nil for the default tree before it is written.
   private func compressedTree(_ tree: TreePointer) throws(Failure) -> CompressedPointer? {
     let found = try findCompressed(tree.pointee.utf8, accepts: tree.pointee.acceptsCompressed)
-    guard found != nil || tree.pointee.name == TreeRegistry.defaultName else { throw Failure(.noSuchTree(tree.pointee.name)) }
+    guard found != nil || tree.pointee.name == TreeRegistry.defaultName else {
+      throw Failure(.noSuchTree(tree.pointee.name))
+    }
     return found
   }
 

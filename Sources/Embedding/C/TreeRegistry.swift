@@ -46,11 +46,15 @@ struct TreeRegistry: ~Copyable {
       while true {
         index = (index &+ 1) & (slots.count &- 1)
         guard let tree = slots[index].load(ordering: .acquiring) else { return (index, nil) }
-        if compareKeys(tree.pointee.utf8, name) == 0, tree.pointee.acceptsCompressed == acceptsCompressed { return (index, tree) }
+        if compareKeys(tree.pointee.utf8, name) == 0, tree.pointee.acceptsCompressed == acceptsCompressed {
+          return (index, tree)
+        }
       }
     }
 
-    func add(_ tree: TreePointer) { slots[find(tree.pointee.utf8, tree.pointee.acceptsCompressed).index].store(tree, ordering: .releasing) }
+    func add(_ tree: TreePointer) {
+      slots[find(tree.pointee.utf8, tree.pointee.acceptsCompressed).index].store(tree, ordering: .releasing)
+    }
   }
 
   static let defaultName = "default"
@@ -97,11 +101,15 @@ struct TreeRegistry: ~Copyable {
     }
   }
 
-  private static func makeHandle(_ name: String, _ acceptsCompressed: Bool, number: Int, owner: DatabasePointer) -> TreePointer {
+  private static func makeHandle(_ name: String, _ acceptsCompressed: Bool, number: Int, owner: DatabasePointer)
+    -> TreePointer
+  {
     let utf8 = UnsafeMutableRawBufferPointer.allocate(byteCount: name.utf8.count, alignment: 1)
     utf8.copyBytes(from: name.utf8)
     let tree = TreePointer.allocate(capacity: 1)
-    tree.initialize(to: TreeHandle(owner: owner, number: number, utf8: UnsafeRawBufferPointer(utf8), acceptsCompressed: acceptsCompressed))
+    tree.initialize(
+      to: TreeHandle(
+        owner: owner, number: number, utf8: UnsafeRawBufferPointer(utf8), acceptsCompressed: acceptsCompressed))
     return tree
   }
 }

@@ -71,10 +71,8 @@ package final class PinnedEntries: EntrySource {
 
   package func check() throws(DatabaseError) -> CheckReport { try database.check() }
 
-  /// Decodes the values of all compressed trees.
-  package func checkValues() throws {
-    for name in try view.allTreeNames() where try view.isCompressed(name) { try view.forEachEntry(of: name) { _, _ in } }
-  }
+  /// Decodes the dictionaries and the values of all compressed trees.
+  package func checkValues() throws { try view.checkCompressedTrees() }
 
   package func close() {
     guard let reader = reader.take() else { return }

@@ -18,7 +18,7 @@ extension PinnedEntries {
     var done = SnapshotProgress(entriesInAll: header.entries)
     for name in try treeNames() {
       try loader.update { update in
-        let tree = try create(name, compresses: name == keyTypesTree ? nil : compresses(name), in: update)
+        let tree = try create(name, compresses: compresses(name), in: update)
         try view.forEachEntry(of: name, skip: skip.map { skip in { skip(name) } }) { key, value in
           try update.putValue(key.bytes, value.bytes, in: tree, appends: true)
           (done.entries, done.bytes) = (done.entries + 1, done.bytes + UInt64(key.count + value.count))
@@ -29,13 +29,17 @@ extension PinnedEntries {
     try loader.finish(words: header.words)
   }
 
+  /// Whether `recode` would compress the tree on request.
+  package func canCompress(_ name: String) throws(SnapshotError) -> Bool {
+    try converting { try view.isCompressed(name) || (name != keyTypesTree && view.hasValues(in: name)) }
+  }
+
   private func create(_ name: String, compresses: Bool?, in update: borrowing Update) throws -> TreeName {
-    let wasCompressed = try view.isCompressed(name)
-    guard compresses ?? wasCompressed else { return try update.tree(name) }
-    let sample = try view.sample(of: name)
-    guard wasCompressed || sample?.totalBytes != 0 else { return try update.tree(name) }
-    _ = try update.anyTree(name, createsCompressed: true)
-    if let sample { try update.train(emptyTree: name, on: sample) }
+    guard try compresses ?? view.isCompressed(name), try canCompress(name) else { return try update.tree(name) }
+    let tree = try update.anyTree(name, createsCompressed: true)
+    guard let sample = try view.sample(of: name) else { return tree }
+    try update.train(emptyTree: name, on: sample)
+    // The old handle would search for the tree at each put.
     return try update.anyTree(name)
   }
 }

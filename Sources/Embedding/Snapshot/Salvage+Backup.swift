@@ -22,7 +22,8 @@ extension Salvage {
     // A lost page may have held a dictionary.
     if entries.header.hasCompressedTrees, (try? entries.checkValues()) == nil {
       defer { unlink(copy + "-decoded") }
-      try entries.recode(to: copy + "-decoded", pageSize: nil, compresses: { _ in nil }, skip: noteUndecodable, progress: nil)
+      try entries.recode(
+        to: copy + "-decoded", pageSize: nil, compresses: { _ in nil }, skip: noteUndecodable, progress: nil)
       entries.close()
       entries = try Self.open(copy + "-decoded")
     }

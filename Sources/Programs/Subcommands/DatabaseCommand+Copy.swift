@@ -135,17 +135,15 @@ extension DatabaseCommand {
     if line.isOn(.compress), line.isOn(.decompress) { throw .usage("give either --compress or --decompress") }
     if line[.onlyTree] != nil, !recodes { throw .usage("--tree needs --compress or --decompress") }
     let (file, output, bar) = (try file(in: line.arguments[0]), line.arguments[1], ProgressLine("compacted"))
-    let source = recodes ? try embeddedEntries(of: file) : try entries(of: file)
+    let pinned = recodes ? try embeddedEntries(of: file) : nil
+    let source: any EntrySource = if let pinned { pinned } else { try entries(of: file) }
     defer { source.close() }
+    let only = try pinned.flatMap { (source) throws(Failure) in try chosenTree(line, in: source) }
     defer { bar.end() }
     do throws(SnapshotError) {
-      if recodes, let source = source as? PinnedEntries {
-        let only = try line[.onlyTree].map { (name) throws(SnapshotError) in try tree(named: name, in: source) }
-        try source.recode(to: output, pageSize: pageSize) { tree in
-          only?.utf8.elementsEqual(tree.utf8) == false ? nil : line.isOn(.compress)
-        } progress: {
-          bar.show($0)
-        }
+      if let pinned {
+        let compresses = { (tree: String) in only?.utf8.elementsEqual(tree.utf8) == false ? nil : line.isOn(.compress) }
+        try pinned.recode(to: output, pageSize: pageSize, compresses: compresses, progress: { bar.show($0) })
       } else {
         try source.compact(to: output, pageSize: pageSize) { bar.show($0) }
       }
@@ -157,7 +155,7 @@ extension DatabaseCommand {
   }
 
   /// Unlike `entries`, this can find trees by their names.
-  private static func embeddedEntries(of file: String) throws(Failure) -> any EntrySource {
+  private static func embeddedEntries(of file: String) throws(Failure) -> PinnedEntries {
     let database = try open(file: file, reading())
     let source: PinnedEntries
     do { source = try PinnedEntries(database, closesDatabase: true) } catch { throw .failed("\(error)") }
@@ -168,11 +166,17 @@ extension DatabaseCommand {
     return source
   }
 
-  private static func tree(named name: String, in source: PinnedEntries) throws(SnapshotError) -> String {
-    guard let tree = DumpExport.trees(named: name, among: try source.treeNames()).first else {
-      throw .database(.noSuchTree(name))
-    }
-    return tree
+  /// The tree that `--tree` names.
+  private static func chosenTree(_ line: Line, in source: PinnedEntries) throws(Failure) -> String? {
+    guard let name = line[.onlyTree] else { return nil }
+    do throws(SnapshotError) {
+      guard let tree = DumpExport.trees(named: name, among: try source.treeNames()).first else {
+        throw .database(.noSuchTree(name))
+      }
+      if line.isOn(.decompress) { return tree }
+      if try source.canCompress(tree) { return tree }
+    } catch { throw .failed("\(error)") }
+    throw .failed("the tree '\(name)' has no values to compress: it is empty, an index, or a database with duplicates")
   }
 
   private static func failure(_ error: SnapshotError, compactingTo output: String) -> Failure {

@@ -114,7 +114,9 @@ extension SnapshotView {
   }
 
   /// Includes the packed trees.
-  package func allTreeNames() throws(DatabaseError) -> [String] { CompressedName.names(ofStored: try storedTreeNames()) }
+  package func allTreeNames() throws(DatabaseError) -> [String] {
+    CompressedName.names(ofStored: try storedTreeNames())
+  }
 
   func storedTreeNames() throws(DatabaseError) -> [String] {
     try treeNames.prefix(namedTreesMax).filter { !$0.isEmpty } + (containerTree?.packedNames() ?? [])
