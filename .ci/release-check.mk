@@ -32,7 +32,7 @@ LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|DeferredExportTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|VisibilityTests
 SIM      = $(TESTED)/needletail-sim
 # These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
@@ -65,7 +65,7 @@ sanitize-address: deps-basic build-asan ## Run the Swift tests under the address
 	Tests/Embedding/sanitize.sh .build-asan/embedding
 
 sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread sanitizer
-	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread
+	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread -Xswiftc -DTHREAD_SANITIZER
 	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
 	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter '/readersBesideAWriter|/aBackupTakenDuringConcurrentWrites|/aScrubDuringConcurrentWrites'
 

@@ -20,14 +20,18 @@ public struct Entries: ~Copyable, ~Escapable {
     scan = BoundedScan(tree.slice, reversed: reversed, limit: limit, keyPool: tree.keyPool)
   }
 
-  /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
-  /// `corrupt`.
-  public var next: ViewCall<TreeEntry> {
-    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
-      do { return ViewCall(try nextEntry(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+  #if !THREAD_SANITIZER
+    /// Returns the next entry, or nil after the last one. The entry is valid until the next call. Amortised O(1). Throws
+    /// `corrupt`.
+    public var next: ViewCall<TreeEntry> {
+      @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+        do { return ViewCall(try nextEntry(), failure: nil) } catch {
+          return ViewCall(nil, failure: ViewFailure(error))
+        }
+      }
+      @_transparent nonmutating set {}
     }
-    @_transparent nonmutating set {}
-  }
+  #endif
 
   @_lifetime(&self) @_lifetime(self: copy self) @usableFromInline
   mutating func nextEntry() throws(DatabaseError) -> TreeEntry? {

@@ -376,13 +376,17 @@ public struct TreeCursor: ~Copyable, ~Escapable {
   @_lifetime(self: copy self)
   public mutating func previous() throws(DatabaseError) -> Bool { try cursor.previous() }
 
-  /// Returns the current key, or nil if the cursor is not on an entry. Valid until the cursor moves. Throws `corrupt`.
-  public var key: ViewCall<RawSpan> {
-    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
-      do { return ViewCall(try currentKey(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+  #if !THREAD_SANITIZER
+    /// Returns the current key, or nil if the cursor is not on an entry. Valid until the cursor moves. Throws `corrupt`.
+    public var key: ViewCall<RawSpan> {
+      @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+        do { return ViewCall(try currentKey(), failure: nil) } catch {
+          return ViewCall(nil, failure: ViewFailure(error))
+        }
+      }
+      @_transparent nonmutating set {}
     }
-    @_transparent nonmutating set {}
-  }
+  #endif
 
   @_lifetime(&self) @usableFromInline
   mutating func currentKey() throws(DatabaseError) -> RawSpan? {
@@ -400,18 +404,20 @@ public struct TreeCursor: ~Copyable, ~Escapable {
     return _overrideLifetime(RawSpan(_unsafeBytes: bytes), borrowing: self)
   }
 
-  /// Returns the current key and value, or nil if the cursor is not on an entry. Valid until the cursor moves.
-  ///
-  /// Use this when you need both, because the results of `key()` and `value()` cannot be held at the same time. During
-  /// a scan it also reads large values ahead. O(1). Throws `corrupt`.
-  public var entry: ViewCall<TreeEntry> {
-    @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
-      do { return ViewCall(try currentEntry(), failure: nil) } catch {
-        return ViewCall(nil, failure: ViewFailure(error))
+  #if !THREAD_SANITIZER
+    /// Returns the current key and value, or nil if the cursor is not on an entry. Valid until the cursor moves.
+    ///
+    /// Use this when you need both, because the results of `key()` and `value()` cannot be held at the same time. During
+    /// a scan it also reads large values ahead. O(1). Throws `corrupt`.
+    public var entry: ViewCall<TreeEntry> {
+      @_lifetime(&self) @_lifetime(self: copy self) @_transparent mutating get {
+        do { return ViewCall(try currentEntry(), failure: nil) } catch {
+          return ViewCall(nil, failure: ViewFailure(error))
+        }
       }
+      @_transparent nonmutating set {}
     }
-    @_transparent nonmutating set {}
-  }
+  #endif
 
   @_lifetime(&self) @usableFromInline
   mutating func currentEntry() throws(DatabaseError) -> TreeEntry? {

@@ -26,14 +26,18 @@ public struct UpdateCursor: ~Copyable, ~Escapable {
 
   // MARK: The entry
 
-  /// Returns the current key, or nil if the cursor is unpositioned or its entry was deleted. Valid until the cursor
-  /// moves.
-  public var key: ViewCall<RawSpan> {
-    @_lifetime(borrow self) @_transparent get {
-      do { return ViewCall(try currentKey(), failure: nil) } catch { return ViewCall(nil, failure: ViewFailure(error)) }
+  #if !THREAD_SANITIZER
+    /// Returns the current key, or nil if the cursor is unpositioned or its entry was deleted. Valid until the cursor
+    /// moves.
+    public var key: ViewCall<RawSpan> {
+      @_lifetime(borrow self) @_transparent get {
+        do { return ViewCall(try currentKey(), failure: nil) } catch {
+          return ViewCall(nil, failure: ViewFailure(error))
+        }
+      }
+      @_transparent nonmutating set {}
     }
-    @_transparent nonmutating set {}
-  }
+  #endif
 
   @_lifetime(borrow self) @usableFromInline
   func currentKey() throws(DatabaseError) -> RawSpan? {

@@ -32,3 +32,31 @@ public struct ViewCall<View: ~Escapable>: ~Escapable {
 
   @usableFromInline init(_ error: DatabaseError) { self.error = error }
 }
+
+// The thread sanitizer marks each mutating call. Swift 6.3 takes the mark on a temporary `ViewCall` for an escape, and
+// rejects the properties and all their callers. Swift cannot test for a sanitizer, so such a build defines this name and
+// gets methods, which lack the guarantee above. Do not disable the lifetime diagnostics instead: the optimiser then
+// frees arrays whose spans are in use.
+#if THREAD_SANITIZER
+  extension Entries {
+    /// Replaces the property `next`.
+    @_lifetime(&self) @_lifetime(self: copy self)
+    public mutating func next() throws(DatabaseError) -> TreeEntry? { try nextEntry() }
+  }
+
+  extension TreeCursor {
+    /// Replaces the property `key`.
+    @_lifetime(&self) @_lifetime(self: copy self)
+    public mutating func key() throws(DatabaseError) -> RawSpan? { try currentKey() }
+
+    /// Replaces the property `entry`.
+    @_lifetime(&self) @_lifetime(self: copy self)
+    public mutating func entry() throws(DatabaseError) -> TreeEntry? { try currentEntry() }
+  }
+
+  extension UpdateCursor {
+    /// Replaces the property `key`.
+    @_lifetime(borrow self)
+    public func key() throws(DatabaseError) -> RawSpan? { try currentKey() }
+  }
+#endif
