@@ -56,6 +56,7 @@ extension Database {
   func allocateRun(_ count: Int) throws(DatabaseError) -> PageID {
     if count > space.layout.runMax { widen() }
     defer { space.narrow() }
+    let spare = spare(for: batch.origin)
     while true {
       if count + spare <= space.available, let first = space.allocateRun(count) { return first }
       if space.allowAll() { continue }

@@ -65,7 +65,7 @@ extension Database {
     let grows = scratch.pages + space.heldPages > batch.replaced.pageCount
     let count = part ?? scratch.liveCount
     let lasting = writer.appendOnlyTree.map { min(count, batch.findLastingPages(of: $0)) } ?? 0
-    try allocatePages(count, lasting: lasting, leaving: grows ? spare : 0)
+    try allocatePages(count, lasting: lasting, leaving: grows ? spare(for: writer.newest) : 0)
     sealed.runs.removeAll(keepingCapacity: true)
     func add(_ id: PageID, _ page: UnsafeMutableRawPointer) {
       sealed.runs.append(PageRun(offset: offset(of: id), bytes: .init(start: page, count: geometry.pageSize)))

@@ -7,8 +7,7 @@ import Synchronization
 
 extension Database {
   /// The reserve: enough pages to edit both ends of a range in the deepest tree.
-  var spare: Int {
-    let snapshot = writer.newest
+  func spare(for snapshot: SnapshotPointer) -> Int {
     let level = (0..<snapshot.pointee.treeCount).reduce(0) { max($0, Int(snapshot.pointee.roots[$1].level)) }
     return mutant(.lastPagesGiven) ? 0 : 2 * (level + 3)
   }
@@ -21,7 +20,7 @@ extension Database {
       guard writer.latch == nil, !writer.isClosed, writer.unsettled == nil else { return false }
       reclaim(&writer)
       let held = writer.reclaimer.pages(heldBy: writer.checkpoints.durable)
-      return held > 0 && space.available < max(held, 2 * spare)
+      return held > 0 && space.available < max(held, 2 * spare(for: writer.newest))
     }
     // Ignore a failed checkpoint. If the cause also affects the update, the update reports it.
     if helps { try? checkpoint() }

@@ -18,6 +18,8 @@ package final class WriteBatch {
   private let verified: VerifiedPages?
   private let meter: MissMeter
   @exclusivity(unchecked) private(set) var isOpen = false
+  /// The snapshot that the open batch builds on. Unlike `Writer.newest`, it can be read without the writer lock.
+  @exclusivity(unchecked) private(set) var origin: SnapshotPointer!
   @exclusivity(unchecked) private(set) var transaction: UInt64 = 0
   @exclusivity(unchecked) private(set) var limit: PageID = 0
   @exclusivity(unchecked) private(set) var words = UserWords(repeating: 0)
@@ -74,6 +76,7 @@ package final class WriteBatch {
   // MARK: Lifecycle
 
   func open(after snapshot: SnapshotPointer, base: UnsafeRawPointer, names: [String]) {
+    origin = snapshot
     transaction = snapshot.pointee.transaction.load(ordering: .relaxed) + 1
     raiseLimit(to: snapshot.pointee.limit, base: base)
     catalog.open(after: snapshot, names: names)
