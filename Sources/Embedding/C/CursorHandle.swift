@@ -54,13 +54,25 @@ extension CursorPointer {
   @inline(__always) static func make(_ transaction: TransactionPointer, _ tree: TreePointer) throws(Failure)
     -> CursorPointer
   {
-    let plain = transaction.cachedSlice(of: tree)
-    let slice = if let plain { plain } else { try transaction.slice(of: tree) }
+    guard let slice = transaction.cachedSlice(of: tree) else { return try makeUncached(transaction, tree) }
+    return make(transaction, tree, slice)
+  }
+
+  @inline(never) private static func makeUncached(_ transaction: TransactionPointer, _ tree: TreePointer)
+    throws(Failure)
+    -> CursorPointer
+  {
+    let cursor = make(transaction, tree, try transaction.slice(of: tree))
+    cursor.use(transaction.decoder(of: tree))
+    return cursor
+  }
+
+  @inline(__always)
+  private static func make(_ transaction: TransactionPointer, _ tree: TreePointer, _ slice: UnsafePointer<TreeSlice>)
+    -> Self
+  {
     let cursor = transaction.pointee.spareCursor.take() ?? allocate(transaction.pointee.home, tree, slice)
     cursor.pointee.entries.reset(to: slice)
-    if plain == nil, let decoder = transaction.decoder(of: tree) {
-      (cursor.pointee.decoder, cursor.pointee.isUnusual) = (decoder, true)
-    }
     (cursor.pointee.transaction, cursor.pointee.tree) = (transaction, tree)
     (cursor.pointee.edits, cursor.pointee.position) = (transaction.pointee.edits, .new)
     (cursor.pointee.previous, cursor.pointee.next) = (nil, transaction.pointee.cursors)
@@ -93,12 +105,8 @@ extension CursorPointer {
       return destroy()
     }
     pointee.entries.trim()
-    if _slowPath(pointee.isUnusual) {
-      pointee.decoder = nil
-      pointee.decoded.trim()
-      endScan()
-    }
     transaction.pointee.spareCursor = self
+    if _slowPath(pointee.isUnusual) { becomeUsual() }
   }
 
   func destroy() {
@@ -123,40 +131,6 @@ extension CursorPointer {
     return entry
   }
 
-  @inline(__always) func expect(_ count: Int) {
-    if _slowPath(pointee.isUnusual) { endScan() }
-    guard count > 0, pointee.entries.isCold else { return }
-    (pointee.scan, pointee.expectedCount, pointee.canStep, pointee.isUnusual) = (.expected, count, false, true)
-  }
-
-  @inline(__always) private func endScan() {
-    if pointee.scan != .absent { pointee.entries.forgetRequest() }
-    (pointee.scan, pointee.isUnusual) = (.absent, pointee.decoder != nil)
-  }
-
-  /// Begins, continues or ends the stated scan before a move.
-  @inline(never) private func followScan(
-    _ operation: Int, target: UnsafeRawBufferPointer, readsValues: Bool, in transaction: TransactionPointer
-  ) throws(Failure) {
-    let descends = operation == NT_PREV || operation == NT_LAST
-    let isStep = operation == NT_NEXT || operation == NT_PREV
-    let scan: CursorHandle.Scan = descends ? .backwards : .forwards
-    guard operation != NT_CURRENT, !isStep || pointee.scan != scan else { return }
-    guard pointee.scan == .expected else { return endScan() }
-    var (lower, upper, count) = (target, UnsafeRawBufferPointer?.none, pointee.expectedCount)
-    if isStep, pointee.position == .atKey {
-      // Upwards, the range includes the current entry.
-      if descends { upper = pointee.key } else { (lower, count) = (pointee.key, Swift.min(count, .max - 1) + 1) }
-    } else if isStep, pointee.position == (descends ? .beforeFirst : .afterLast) {
-      return endScan()
-    } else {
-      // The requests are counted from a fresh seek, which does not continue the leaf's scan.
-      try renew(in: transaction)
-    }
-    pointee.entries.request(from: lower, to: upper, descends: descends, limit: count, readsValues: readsValues)
-    pointee.scan = scan
-  }
-
   /// Performs an operation of `nt_cursor_get`. Returns whether the cursor is on an entry.
   ///
   /// With the length of a `group`, a step skips that group, and must follow `enterGroup`.
@@ -174,29 +148,8 @@ extension CursorPointer {
     return try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value)
   }
 
-  @inline(never) private func performUnusual(
-    _ operation: Int, target: UnsafeRawBufferPointer, group: Int?, isStale: Bool, in transaction: TransactionPointer,
-    value: UnsafeMutablePointer<nt_bytes>?
-  ) throws(Failure) -> Bool {
-    if pointee.scan != .absent { try followScan(operation, target: target, readsValues: value != nil, in: transaction) }
-    guard let decoder = pointee.decoder else {
-      return try perform(operation, target: target, group: group, isStale: isStale, in: transaction, stored: value)
-    }
-    // A fast step would return the codes, and so would `value` after an error.
-    defer { pointee.canStep = false }
-    var stored = nt_bytes()
-    let isOnEntry = try withUnsafeMutablePointer(to: &stored) { (stored) throws(Failure) in
-      try perform(
-        operation, target: target, group: group, isStale: isStale, in: transaction, stored: value == nil ? nil : stored)
-    }
-    guard isOnEntry, let value else { return isOnEntry }
-    value.pointee = try engine { () throws(DatabaseError) in
-      nt_bytes(try decoder.pointee.decode(.init(start: stored.data, count: stored.size), into: &pointee.decoded))
-    }
-    return true
-  }
-
-  @inline(__always) private func perform(
+  /// The same without a stated scan, and with the value as it is stored.
+  @inline(__always) func perform(
     _ operation: Int, target: UnsafeRawBufferPointer, group: Int?, isStale: Bool, in transaction: TransactionPointer,
     stored value: UnsafeMutablePointer<nt_bytes>?
   ) throws(Failure) -> Bool {
@@ -248,12 +201,10 @@ extension CursorPointer {
     return true
   }
 
-  @inline(never) private func renew(in transaction: TransactionPointer) throws(Failure) {
+  @inline(never) func renew(in transaction: TransactionPointer) throws(Failure) {
     let slice = try transaction.slice(of: pointee.tree)
     pointee.entries.reset(to: slice)
-    pointee.decoder = transaction.decoder(of: pointee.tree)
-    if pointee.decoder == nil { pointee.decoded.free() }
-    pointee.isUnusual = pointee.decoder != nil || pointee.scan != .absent
+    use(transaction.decoder(of: pointee.tree))
   }
 
   private enum Landing {
