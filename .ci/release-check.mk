@@ -32,7 +32,7 @@ LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|TurnTests|VisibilityTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|/readersBesideAWriterThatTrains|TurnTests|VisibilityTests
 SIM      = $(TESTED)/needletail-sim
 # These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
 script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed

@@ -21,4 +21,16 @@ package struct SeededGenerator: RandomNumberGenerator, Sendable {
   @inlinable package mutating func pick<Element>(_ list: [Element]) -> Element { list[below(list.count)] }
 
   package mutating func bytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: next()) } }
+
+  /// Text that compresses well. Each topic has its own words, so that it trains another dictionary.
+  package mutating func text(_ count: Int, topic: Int = 0) -> [UInt8] {
+    var text: [UInt8] = []
+    while text.count < count {
+      var word = SeededGenerator(UInt64(topic << 8 | below(32)))
+      for _ in 0..<4 + word.below(12) { text.append(UInt8(97 + word.below(26))) }
+      text.append(32)
+    }
+    text.removeLast(text.count - count)
+    return text
+  }
 }

@@ -84,6 +84,7 @@ package struct CompressedTree: ~Copyable {
   mutating func follow(_ found: (slice: TreeSlice, place: TreePlace), in source: Source) throws(DatabaseError) {
     let new = try source.entry(recordKey).flatMap(DictionaryRecord.init(stored:))
     for number in views.indices where new?.ids[number] != record?.ids[number] {
+      if mutant(.dictionaryKeptByNumber) { break }
       (views[number], tables[number]) = (nil, nil)
       matcher = nil
     }

@@ -108,6 +108,7 @@ extension WriteBatch {
 
   /// A dictionary must not take the pages that the commit needs.
   private var hasRoomForDictionary: Bool {
+    if mutant(.dictionaryTakesLastPages) { return true }
     let room = allocator.room(attainableSize: allocator.attainableSize())
     return room.free + room.growth >= scratch.liveCount + scratch.overflowPages + (4 << 20) >> geometry.shift
   }
@@ -143,7 +144,7 @@ extension WriteBatch {
   private func store(_ bytes: [UInt8]?, number: Int, of name: String) throws(DatabaseError) {
     // A `CompressedTree` then reads its record again, and once more after an abort.
     catalog.invalidateHandles()
-    catalog.noteNewHandle()
+    if !mutant(.abandonedRecordKept) { catalog.noteNewHandle() }
     let key = DictionaryRecord.key(number, of: name.utf8)
     if let bytes { return try put(key.span.bytes, bytes.span.bytes, in: openStoredPlace(CompressedName.suffix)) }
     guard let place = try storedPlace(named: CompressedName.suffix) else { return }

@@ -139,6 +139,9 @@ enum Mutant: String, CaseIterable, Sendable {
   case killedWriterNotSynced
   case lostCheckpointIgnored
   case movedValuesUnchecked
+  case abandonedRecordKept
+  case dictionaryKeptByNumber
+  case dictionaryTakesLastPages
 }
 
 #if Mutants
