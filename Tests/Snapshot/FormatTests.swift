@@ -190,7 +190,7 @@ struct FormatTests {
   }
 
   /// Invalid records with valid checksums, which only a forged file has.
-  @Test(arguments: 1...2 as ClosedRange<UInt32>)
+  @Test(arguments: 1...3 as ClosedRange<UInt32>)
   func backupVerificationRejectsMalformedRecordsEvenIfTheirChecksumsAreValid(format: UInt32) throws {
     func record(_ tree: UInt8, _ key: [UInt8], _ value: [UInt8], valueLength: Int? = nil) -> [UInt8] {
       func bytes(_ number: Int, count: Int) -> [UInt8] { (0..<count).map { UInt8(number >> (8 * $0) & 0xFF) } }
@@ -242,8 +242,8 @@ struct FormatTests {
         == .io(operation: "open", path: directory.file("none"), errno: ENOENT))
     var newer = try small(directory)
     #expect(newer[8] == 2)
-    newer[8] = 3
-    #expect(try verify(newer, path) == .unsupportedVersion(found: 3, supported: 2))
+    newer[8] = 4
+    #expect(try verify(newer, path) == .unsupportedVersion(found: 4, supported: 3))
   }
 
   /// The stream resumes from any byte as if it had never stopped.
