@@ -8,6 +8,7 @@ enum Targets {
 
   static let all: [String: Body] = [
     "fuzz-client": fuzzClient,
+    "fuzz-compression": fuzzCompression,
     "fuzz-database": fuzzDatabase,
     "fuzz-dump": fuzzDump,
     "fuzz-frontends": fuzzFrontends,
