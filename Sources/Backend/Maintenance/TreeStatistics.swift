@@ -80,8 +80,8 @@ private struct PackedStatistics {
       result.levels = result.entries == 0 ? 0 : Int(tree.root.level) + 1
       all.append(result)
     }
-    guard !all.isEmpty else { return }
-    for packedID in [0, UInt32.max] { all[0].addPages(of: byPackedID[packedID] ?? TreeStatistics()) }
+    guard let first = all.firstIndex(where: { $0.name != CompressedName.suffix }) else { return }
+    for packedID in [0, UInt32.max] { all[first].addPages(of: byPackedID[packedID] ?? TreeStatistics()) }
   }
 
   /// Adds a subtree. Returns the number of the packed tree that owns its first entry.
