@@ -92,12 +92,13 @@ def test_a_compressed_copy_is_smaller_and_has_the_same_contents(file: File) -> N
         assert output(copy.export(*flags)) == output(file.export(*flags))
 
 
-def test_tree_changes_only_one_tree(plain: File) -> None:
+def test_tree_changes_only_the_named_trees(plain: File) -> None:
     one = plain.compact("one", "--compress", "--tree", "text")
     two = one.compact("two", "--compress", "--tree", "default")
     other = two.compact("other", "--decompress", "--tree", "text")
     assert [set(copy.ratios()) for copy in (one, two, other)] == [{"text"}, {"text", "default"}, {"default"}]
     assert one.contents() == two.contents() == other.contents() == DATABASES
+    assert set(plain.compact("both", "--compress", "--tree", "text", "--tree", "default").ratios()) == {"text", "default"}
 
 
 def test_databases_with_flags(file: File) -> None:

@@ -55,6 +55,22 @@ struct CompressedTableTests {
     }
   }
 
+  @Test(arguments: names) func aRowThatTheCodecRejectsCanBeDeleted(name: String) throws {
+    try fill(name)
+    let sets = Table<Int, Void>(name, values: .empty)
+    let error = try #require(throws: TableError.self) { try database.read { try $0.get(7, in: sets) } }
+    #expect(
+      try database.update(.published) { [try $0.deleteRow(of: error), try $0.deleteRow(of: error)] } == [true, false])
+    try database.read { try check($0, has: (0..<50).filter { $0 != 7 }, in: table(name)) }
+  }
+
+  @Test(arguments: names) func theValueThatCausesATrainingIsCompressedToo(name: String) throws {
+    let value = note(0, length: 1 << 20)
+    try database.update(.published) { try $0.put(1, value, in: table(name)) }
+    #expect(try statistics(name).valueBytes < value.count / 2)
+    #expect(try database.read { try $0.get(1, in: table(name)) }?.equals(value) == true)
+  }
+
   @Test(arguments: names, [true, false])
   func readsAndEditsWorkWhetherOrNotTheTableAsksForCompression(name: String, asks: Bool) throws {
     try fill(name)

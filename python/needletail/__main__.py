@@ -29,7 +29,7 @@ def parse_arguments() -> argparse.Namespace:
                            help="write what programs under `run` expect: the file name data.mdb, and a key for each named database "
                                 "in the main one. NEW must differ from OLD")
     converter.add_argument("--compress", action="store_true",
-                           help="compress the values of every database, except those with dupsort and those without entries")
+                           help="compress the values of every database, except those with dupsort and those whose values are all empty")
     # argparse would interpret the options of the program.
     if sys.argv[1:2] == ["run"] and (program := sys.argv[2:]) and program[0] not in ("-h", "--help"):
         if program[0].startswith("-") and not program[0].startswith(("-m", "-c")):

@@ -127,11 +127,16 @@ def check_name(name: bytes, title: str) -> None:
         raise IncompatibleError(f"the name of {title} is not UTF-8; rename it first") from None
 
 
+def has_values(entries: Iterable[Entry]) -> bool:
+    """A database without values is an index, which compression would only close to C programs."""
+    return any(len(value) for _, value in entries)
+
+
 def copy_databases(source: Source, txn: Transaction[Any], for_run: bool, compress: bool) -> int:
     main, title = source.env.open_db(txn=source.txn), "the main database"
     source.flags(main, title, is_main=True)
     with Progress(title, source.txn.stat(main)["entries"]) as progress:
-        sample = draw_sample(source.txn, main) if compress and any(source.main_entries()) else None
+        sample = draw_sample(source.txn, main) if compress and has_values(source.main_entries()) else None
         total = append_all(txn, None, source.main_entries(), sample, lambda done: progress.show(done + len(source.named)))
     if for_run or MAIN_TREE in source.named:
         txn._create_tree(SEPARATE_DEFAULT)
@@ -142,7 +147,7 @@ def copy_databases(source: Source, txn: Transaction[Any], for_run: bool, compres
         tree, entries = tree_stem(txn, name) + MARKS[flags], stored_entries(source.txn.cursor(db), flags, title)
         count, dupsort = source.txn.stat(db)["entries"], flags[0]
         with Progress(title, count) as progress:
-            sample = draw_sample(source.txn, db) if compress and count and not dupsort else None
+            sample = draw_sample(source.txn, db) if compress and not dupsort and has_values(source.txn.cursor(db)) else None
             total += append_all(txn, tree, entries, sample, progress.show)
         if for_run:
             list_database(txn, name)

@@ -357,7 +357,7 @@ def test_a_copy_stays_compressed(filled, model, tmp_path, to_descriptor):
     assert contents(target) == model
     with needletail.open(target) as copy:
         assert [name for name in model if not is_compressed(copy, name)] == [b"plain"]
-        # The original stores its first mebibyte as it is.
+        # The original stores its first values as they are.
         for name in (None, b"texts"):
             assert stored_share(copy, copy.open_db(name), model[name]) < 0.8 * stored_share(filled, filled.open_db(name), model[name])
 
@@ -366,7 +366,8 @@ def test_conversion_compresses_what_it_can(tmp_path):
     # A dictionary from the first keys would not suit the later ones.
     sorted_topics = {topic + key: value for topic in (b"a", b"b", b"c") for key, value in texts(topic, MIB).items()}
     numbers = {struct.pack("=Q", int(key)): value for key, value in texts("numbers", MIB).items()}
-    old = create(tmp_path / "old", {None: texts("main", MIB), b"topics": sorted_topics, b"tiny": {b"k": b""}, b"empty": {}})
+    old = create(tmp_path / "old", {None: texts("main", MIB), b"topics": sorted_topics, b"tiny": {b"k": b"v"}, b"empty": {}})
+    create(old, {b"index": {b"k": b""}})
     create(old, {b"numbers": numbers}, ["integerkey"])
     create(old, {b"pairs": {b"k": b"v"}}, ["dupsort"])
     plain, done = convert(old, tmp_path / "plain"), convert(old, tmp_path / "new", "--compress")

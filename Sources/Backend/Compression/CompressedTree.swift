@@ -184,7 +184,9 @@ package struct CompressedTree: ~Copyable {
     let pageSize = slice.view.source.pageSize
     for size in try dictionarySizes() {
       statistics.dictionaryBytes += UInt64(size)
-      if size > pageSize / 2 { statistics.overflowPages += UInt64((size + pageSize - 1) / pageSize) }
+      guard size > pageSize / 2 else { continue }
+      statistics.overflowValues += 1
+      statistics.overflowPages += UInt64((size + pageSize - 1) / pageSize)
     }
   }
 }

@@ -53,8 +53,9 @@ struct SymbolTrainer: ~Copyable {
     for piece in all {
       let gain = piece.count - 2 * encode(piece, joins: joins)
       saved += max(0, gain)
-      // Random bytes would fill the dictionary with their pairs.
-      if gain > -64 { pieces.append(piece) }
+      // Random bytes would fill the dictionary with their pairs, and are the slowest to encode. The first pass is lenient,
+      // because it begins without symbols.
+      if gain > piece.count / 8 - (known == SymbolTable.singles ? 64 : 0) { pieces.append(piece) }
     }
     let kept = symbols.indices.dropFirst(SymbolTable.singles).filter {
       $0 >= known || symbols[$0].uses >= Self.usesToStay

@@ -62,10 +62,22 @@ extension WriteBatch {
     } else {
       try put(key.bytes, stored.bytes, in: tree.pointee.place)
     }
-    do { try trainIfDue(tree, afterPutOf: value.count) } catch {
+    do throws(DatabaseError) {
+      if try trainIfDue(tree, afterPutOf: value.count) { try encodeAgain(key, in: tree.pointee.name) }
+    } catch {
       // The put is done, and the tree works without a new dictionary.
       try throwFailure()
     }
+  }
+
+  /// The value that has caused a training may be most of its tree. It is read back, because the put's argument may have lain in
+  /// pages that are gone.
+  private func encodeAgain(_ key: UnsafeRawBufferPointer, in name: String) throws(DatabaseError) {
+    guard let tree = try compressedTree(named: name), let old = try slice(tree.pointee.place).get(key) else { return }
+    var buffer = ScratchBuffer()
+    defer { buffer.free() }
+    let new = try encode(tree.pointee.decode(old, into: &buffer), for: tree)
+    if new.count < old.count { try put(key.bytes, new.bytes, in: tree.pointee.place) }
   }
 
   private func encode(_ value: UnsafeRawBufferPointer, for tree: CompressedPointer) throws(DatabaseError)
@@ -87,23 +99,23 @@ extension WriteBatch {
 
   /// The file does not record a tree's size in bytes, because each commit would have to write it. Instead the writer estimates
   /// it, after each eighth of the size at which training is due. A transaction begins at an arbitrary point of that interval,
-  /// so the rate is the same for processes that make a single put.
-  private func trainIfDue(_ tree: CompressedPointer, afterPutOf bytes: Int) throws(DatabaseError) {
-    guard let record = tree.pointee.record, record.count < EncodedValue.dictionariesMax else { return }
+  /// so the rate is the same for processes that make a single put. Returns whether there is a new dictionary.
+  private func trainIfDue(_ tree: CompressedPointer, afterPutOf bytes: Int) throws(DatabaseError) -> Bool {
+    guard let record = tree.pointee.record, record.count < EncodedValue.dictionariesMax else { return false }
     let interval = Int64(record.dueBytes / 8) + 1
     let left = (tree.pointee.untilEstimate ?? Int64(scramble(transaction) % UInt64(interval))) - Int64(bytes)
     tree.pointee.untilEstimate = left < 0 ? interval : left
-    guard left < 0 else { return }
+    guard left < 0 else { return false }
     Forks.delay()
     defer { Forks.allow() }
     let (slice, seed) = (try slice(tree.pointee.place), transaction &+ edits)
     let estimate = try TrainingSample(.estimate, of: slice, tree, seed: seed).totalBytes
-    guard max(estimate, UInt64(bytes)) >= record.dueBytes, hasRoomForDictionary else { return }
+    guard max(estimate, UInt64(bytes)) >= record.dueBytes, hasRoomForDictionary else { return false }
     let sample = try TrainingSample(.training, of: slice, tree, seed: seed)
+    let dictionary = try SymbolTrainer.dictionary(for: sample)
     // The estimate may have been too high. A tree that does not grow must still stop training.
-    try add(
-      SymbolTrainer.dictionary(for: sample), to: tree.pointee.name, record,
-      treeBytes: max(sample.totalBytes, record.dueBytes / 2))
+    try add(dictionary, to: tree.pointee.name, record, treeBytes: max(sample.totalBytes, record.dueBytes / 2))
+    return dictionary != nil
   }
 
   /// A dictionary must not take the pages that the commit needs.

@@ -29,7 +29,7 @@ public struct TreeStatistics: Sendable, Equatable {
   public var isCompressed = false
   /// The total length of all values in bytes, as a program reads them.
   public var uncompressedValueBytes: UInt64 = 0
-  /// The total size of a compressed tree's dictionaries in bytes. `overflowPages` includes them.
+  /// The total size of a compressed tree's dictionaries in bytes. They count as overflow values.
   public var dictionaryBytes: UInt64 = 0
 
   /// The total number of pages in the tree.

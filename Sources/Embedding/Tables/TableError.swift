@@ -23,7 +23,7 @@ public struct TableError: Error, CustomStringConvertible {
   public let kind: Kind
   /// The table's name.
   public let table: String
-  /// The row's encoded key, with which the engine's own calls can read or delete it. Empty for `keyLength`.
+  /// The row's encoded key, with which `Update.deleteRow(of:)` finds it. Empty for `keyLength`.
   public let key: [UInt8]
   /// The cause, such as a `DecodingError`.
   public let underlying: any Error

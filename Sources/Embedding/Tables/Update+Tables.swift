@@ -58,6 +58,13 @@ extension Update {
     }
   }
 
+  /// Deletes the row that an error names, even if its key cannot be decoded. Returns false if there is none.
+  @discardableResult
+  public func deleteRow(of error: TableError) throws(DatabaseError) -> Bool {
+    guard !error.key.isEmpty, let tree = try existingTree(error.table) else { return false }
+    return try delete(error.key, in: tree)
+  }
+
   /// Deletes the rows with keys from `from` (inclusive) to `to` (exclusive), and returns their number. Nil means no bound.
   ///
   /// Its cost depends on the number of pages, and not of rows. Throws `TableError` or `DatabaseError`.

@@ -114,7 +114,7 @@ extension DatabaseCommand {
   }
 
   static let compact = DatabaseCommand(
-    name: "compact", usage: "PATH OUTPUT [--page-size N] [--compress | --decompress] [--tree NAME]",
+    name: "compact", usage: "PATH OUTPUT [--page-size N] [--compress | --decompress] [--tree NAME…]",
     summary: "Writes a compacted copy without free pages",
     details: """
       OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.
@@ -138,11 +138,16 @@ extension DatabaseCommand {
     let pinned = recodes ? try embeddedEntries(of: file) : nil
     let source: any EntrySource = if let pinned { pinned } else { try entries(of: file) }
     defer { source.close() }
-    let only = try pinned.flatMap { (source) throws(Failure) in try chosenTree(line, in: source) }
+    var only: Set<[UInt8]> = []
+    if let pinned {
+      for name in line.all(.onlyTree) { only.insert(Array(try tree(named: name, line, in: pinned).utf8)) }
+    }
     defer { bar.end() }
     do throws(SnapshotError) {
       if let pinned {
-        let compresses = { (tree: String) in only?.utf8.elementsEqual(tree.utf8) == false ? nil : line.isOn(.compress) }
+        let compresses = { (tree: String) in
+          only.isEmpty || only.contains(Array(tree.utf8)) ? line.isOn(.compress) : nil
+        }
         try pinned.recode(to: output, pageSize: pageSize, compresses: compresses, progress: { bar.show($0) })
       } else {
         try source.compact(to: output, pageSize: pageSize) { bar.show($0) }
@@ -167,8 +172,7 @@ extension DatabaseCommand {
   }
 
   /// The tree that `--tree` names.
-  private static func chosenTree(_ line: Line, in source: PinnedEntries) throws(Failure) -> String? {
-    guard let name = line[.onlyTree] else { return nil }
+  private static func tree(named name: String, _ line: Line, in source: PinnedEntries) throws(Failure) -> String {
     do throws(SnapshotError) {
       guard let tree = DumpExport.trees(named: name, among: try source.treeNames()).first else {
         throw .database(.noSuchTree(name))
@@ -235,7 +239,7 @@ extension DatabaseCommand {
 extension Flag {
   fileprivate static let compress = Flag("compress", isSwitch: true, "compress the values of the trees")
   fileprivate static let decompress = Flag("decompress", isSwitch: true, "store the values of the trees uncompressed")
-  fileprivate static let onlyTree = Flag("tree", "compress or decompress only this tree")
+  fileprivate static let onlyTree = Flag("tree", "compress or decompress only this tree; may be repeated")
   fileprivate static let skipDamaged = Flag(
     "skip-damaged", isSwitch: true, "skip corrupt or unreadable pages, and list them; implies --allow-incomplete")
   fileprivate static let allowIncompleteBackup = Flag(

@@ -127,7 +127,7 @@ extension DatabaseCommand {
   /// A subcommand's parsed arguments and flags.
   struct Line {
     private(set) var arguments: [String] = []
-    private var values: [String: String] = [:]
+    private var values: [String: [String]] = [:]
     private(set) var wantsHelp = false
 
     init(_ words: [String], _ command: DatabaseCommand) throws(Failure) {
@@ -150,14 +150,17 @@ extension DatabaseCommand {
           guard !flag.isSwitch || Bool(goSyntax: value) != nil else {
             throw .usage("--\(name) takes true or false, not '\(value)'")
           }
-          values[name] = value
+          values[name, default: []].append(value)
         } else {
           arguments.append(word)
         }
       }
     }
 
-    subscript(flag: Flag) -> String? { values[flag.name] }
+    subscript(flag: Flag) -> String? { all(flag).last }
+
+    /// The values of a flag that may be repeated.
+    func all(_ flag: Flag) -> [String] { values[flag.name] ?? [] }
 
     func isOn(_ flag: Flag) -> Bool { self[flag].flatMap { Bool(goSyntax: $0) } ?? false }
 
