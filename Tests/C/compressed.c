@@ -109,7 +109,7 @@ static void only_a_new_tree_becomes_compressed(void) {
   OK(nt_close(db));
 }
 
-static void check_refusals(nt_txn *txn, nt_tree *old, const char *name, int writes) {
+static void check_rejections(nt_txn *txn, nt_tree *old, const char *name, int writes) {
   nt_bytes key = key_of(0), value = {0};
   nt_tree *tree;
   nt_cursor *cursor;
@@ -143,7 +143,7 @@ static void check_refusals(nt_txn *txn, nt_tree *old, const char *name, int writ
   GIVES(NT_INVALID, nt_tree_drop(txn, old));
 }
 
-static void every_use_without_the_flag_is_refused(void) {
+static void every_use_without_the_flag_is_rejected(void) {
   const char *names[] = {"t", packed_name, "default"};
   for (int i = 0; i < 3; i++) {
     nt_db *db = open_db(names[i]);
@@ -160,7 +160,7 @@ static void every_use_without_the_flag_is_refused(void) {
     put_rows(txn, tree, 1, 0, 10);
     /* The second round follows reads with the flag, and the third a commit. */
     for (int round = 0; round < 4; round++) {
-      check_refusals(txn, old, names[i], round < 2);
+      check_rejections(txn, old, names[i], round < 2);
       check_rows(txn, tree, 1, 0, 10);
       CHECK(count_trees(txn) == 1);
       if (round == 0) continue;
@@ -199,12 +199,12 @@ static void a_cursor_follows_a_tree_that_changes_its_form(void) {
   nt_db *db = open_db("db");
   nt_txn *txn = begin(db, NT_WRITE);
   nt_tree *old = create_tree(txn, "t"), *tree = create_compressed(txn, "t");
-  nt_cursor *refusing, *cursor;
+  nt_cursor *rejecting, *cursor;
   nt_bytes value;
   put_rows(txn, old, 0, 0, 20);
-  OK(nt_cursor_open(txn, old, &refusing));
+  OK(nt_cursor_open(txn, old, &rejecting));
   OK(nt_cursor_open(txn, tree, &cursor));
-  OK(nt_cursor_get(refusing, NT_FIRST, NULL, &value));
+  OK(nt_cursor_get(rejecting, NT_FIRST, NULL, &value));
   OK(nt_cursor_get(cursor, NT_FIRST, NULL, &value));
   for (uint32_t i = 1; i < 9; i++) {
     OK(nt_tree_drop(txn, tree));
@@ -213,10 +213,10 @@ static void a_cursor_follows_a_tree_that_changes_its_form(void) {
     if (i % 2) OK(nt_cursor_delete(cursor));
     OK(nt_cursor_get(cursor, NT_NEXT, NULL, &value));
     CHECK(same(value, sentence(ROW, i, i)));
-    GIVES(i % 3 ? NT_INVALID : NT_OK, nt_cursor_get(refusing, NT_LAST, NULL, &value));
-    if (i % 3) GIVES(NT_INVALID, nt_cursor_delete(refusing));
+    GIVES(i % 3 ? NT_INVALID : NT_OK, nt_cursor_get(rejecting, NT_LAST, NULL, &value));
+    if (i % 3) GIVES(NT_INVALID, nt_cursor_delete(rejecting));
   }
-  nt_cursor_close(refusing);
+  nt_cursor_close(rejecting);
   nt_cursor_close(cursor);
   nt_abort(txn);
   OK(nt_close(db));
@@ -585,7 +585,7 @@ static void a_full_file_loses_nothing_around_a_training(void) {
 }
 
 const test compression_tests[] = {
-    TEST(only_a_new_tree_becomes_compressed), TEST(every_use_without_the_flag_is_refused),
+    TEST(only_a_new_tree_becomes_compressed), TEST(every_use_without_the_flag_is_rejected),
     TEST(the_flag_of_an_open_accepts_all_trees), TEST(a_cursor_follows_a_tree_that_changes_its_form),
     TEST(a_new_cursor_decodes_only_its_own_tree), TEST(bad_arguments_change_no_compressed_tree),
     TEST(every_length_and_first_byte_returns_unchanged), TEST(an_incompressible_page_takes_one_page),

@@ -138,7 +138,7 @@ struct CompressedTreeTests {
 
   // MARK: Names
 
-  @Test(arguments: compressedNames) func callsThatReturnViewsRefuseACompressedTree(name: String) throws {
+  @Test(arguments: compressedNames) func callsThatReturnViewsRejectACompressedTree(name: String) throws {
     let database = try Database.simulated()
     let plain = try database.update(.published) { try $0.tree(name) }
     try database.read { _ = try $0.tree(name) }
