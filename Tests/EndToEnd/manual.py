@@ -49,6 +49,7 @@ FOREIGN_FLAGS = {
     "--patches",  # kubeadm
     "--for-run",  # python -m needletail convert
     "--no-parallel",  # swift test
+    "--sanitize",  # swift build
     "--check",  # sha256sum
     "--ignore-missing",  # sha256sum
     "--silent",  # curl
