@@ -32,10 +32,14 @@ struct MigrationTests {
     let database = try Database.open(path)
     try database.update { update in
       let other = Table<Int, String>("other", values: .utf8)
+      let undecoded = try #require(throws: TableError.self) {
+        try update.get(0, in: Table<Int, Void>(log.name, values: .empty))
+      }
       let errors = [
         #expect(throws: MigrationError.self) { try update.put(0, "b", in: log) },
         #expect(throws: MigrationError.self) { try update.put(0, "b", in: other) },
         #expect(throws: MigrationError.self) { try update.delete(0, in: log) },
+        #expect(throws: MigrationError.self) { try update.deleteRow(of: undecoded) },
         #expect(throws: MigrationError.self) { try update.delete(in: log, from: nil, to: nil) },
       ]
       #expect(errors.allSatisfy { $0?.kind == .unknown && $0?.names == ["a"] })

@@ -69,6 +69,18 @@ struct TableTests {
     #expect(try database.read { try $0.treeNames() }.isEmpty)
   }
 
+  @Test func theErrorOfAFailedPutDoesNotDeleteTheRowThatItWouldHaveReplaced() throws {
+    try database.update(.published) { update in
+      try update.put(Pair("anna", 7), Order(item: "tea", price: 1), in: orders)
+      let error = try #require(throws: TableError.self) {
+        try update.put(Pair("anna", 7), Order(item: "", price: .nan), in: orders)
+      }
+      let isDeleted = try update.deleteRow(of: error)
+      #expect(!isDeleted)
+    }
+    #expect(try database.read { try $0.get(Pair("anna", 7), in: orders) }?.item == "tea")
+  }
+
   @Test func aClosedDatabaseDoesNotReadAsEmpty() throws {
     var reader = try database.reader()
     database.close()

@@ -58,10 +58,15 @@ extension Update {
     }
   }
 
-  /// Deletes the row that an error names, even if its key cannot be decoded. Returns false if there is none.
+  /// Deletes the stored row whose key or value could not be decoded. Returns false if it is gone, or the error is of another
+  /// kind. Throws `MigrationError` or `DatabaseError`.
   @discardableResult
-  public func deleteRow(of error: TableError) throws(DatabaseError) -> Bool {
-    guard !error.key.isEmpty, let tree = try existingTree(error.table) else { return false }
+  public func deleteRow(of error: TableError) throws -> Bool {
+    guard error.kind == .keyDecoding || error.kind == .valueDecoding, let tree = try existingTree(error.table) else {
+      return false
+    }
+    // To a program that lacks a migration, healthy rows do not decode.
+    try checkMigrations(beforeWriting: error.table)
     return try delete(error.key, in: tree)
   }
 
