@@ -70,13 +70,12 @@ extension WriteBatch {
     }
   }
 
-  /// The value that has caused a training may be most of its tree. It is read back, because the put's argument may have lain in
-  /// pages that are gone.
+  /// The value that has caused a training may be most of its tree, and must not stay uncompressed. It is read back, because the
+  /// put's argument may have lain in pages that are gone.
   private func encodeAgain(_ key: UnsafeRawBufferPointer, in name: String) throws(DatabaseError) {
     guard let tree = try compressedTree(named: name), let old = try slice(tree.pointee.place).get(key) else { return }
-    var buffer = ScratchBuffer()
-    defer { buffer.free() }
-    let new = try encode(tree.pointee.decode(old, into: &buffer), for: tree)
+    guard case .verbatim(let value) = try tree.pointee.parse(old) else { return }
+    let new = try encode(value, for: tree)
     if new.count < old.count { try put(key.bytes, new.bytes, in: tree.pointee.place) }
   }
 
