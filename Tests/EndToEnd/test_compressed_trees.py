@@ -99,6 +99,7 @@ def test_tree_changes_only_the_named_trees(plain: File) -> None:
     assert [set(copy.ratios()) for copy in (one, two, other)] == [{"text"}, {"text", "default"}, {"default"}]
     assert one.contents() == two.contents() == other.contents() == DATABASES
     assert set(plain.compact("both", "--compress", "--tree", "text", "--tree", "default").ratios()) == {"text", "default"}
+    assert plain.export("--tree", "text", "--tree", "default").returncode == 2
 
 
 def test_databases_with_flags(file: File) -> None:

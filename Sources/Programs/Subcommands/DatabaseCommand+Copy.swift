@@ -114,7 +114,7 @@ extension DatabaseCommand {
   }
 
   static let compact = DatabaseCommand(
-    name: "compact", usage: "PATH OUTPUT [--page-size N] [--compress | --decompress] [--tree NAME…]",
+    name: "compact", usage: "PATH OUTPUT [--page-size N] [--compress | --decompress] [--tree NAME]…",
     summary: "Writes a compacted copy without free pages",
     details: """
       OUTPUT is a new database file with the contents of PATH. It must not exist, and is written atomically.

@@ -50,6 +50,7 @@ extension DatabaseCommand {
     flags: [.tree, .print]
   ) { line throws(Failure) in
     try line.expect(1)
+    guard line.all(.tree).count <= 1 else { throw .usage("--tree selects one tree: run the command once for each") }
     let file = try file(in: line.arguments[0])
     try reportingErrors {
       if let old = try OldDatabase(path: file) {
