@@ -64,6 +64,15 @@ struct CompressedTableTests {
     try database.read { try check($0, has: (0..<50).filter { $0 != 7 }, in: table(name)) }
   }
 
+  @Test func aPageThatIsSharedWithThePackedDictionariesIsCounted() throws {
+    try database.update(.published) { update in
+      for number in 0..<48 { _ = try update.tree("plain \(number)") }
+      try update.put(1, note(1), in: table("notes"))
+    }
+    let counted = try database.treeStatistics().filter { $0.leafPages > 0 }
+    #expect(counted.map(\.name) == ["needletail.key-types"] && counted.first?.leafPages == 1)
+  }
+
   @Test(arguments: names) func theValueThatCausesATrainingIsCompressedToo(name: String) throws {
     let value = note(0, length: 1 << 20)
     try database.update(.published) { try $0.put(1, value, in: table(name)) }
