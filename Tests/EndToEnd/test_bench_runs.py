@@ -50,7 +50,7 @@ def test_engine_summary_compares_speed_and_size_with_lmdb(bench: Bench) -> None:
     run = bench.measure("engine --engines backend,lmdb --tests load --n 500 --reps 1")
     for field, title in (("ops_per_s", "throughput"), ("file_bytes", "size on disk")):
         values = dict(run.values("label", field))
-        expected = {"lmdb": 1, "backend": values["backend"] / values["lmdb"]}
+        expected = {"lmdb": 1, "Needletail": values["backend"] / values["lmdb"]}
         assert ratios(run.text, f"load; {title} relative to lmdb") == pytest.approx(expected, rel=0.06)
     assert reported(bench, "size") == dict(run.values("label", "file_bytes"))
 

@@ -103,7 +103,7 @@ struct ConfigurationResults {
   private func sum(_ field: String) -> Double { lines.reduce(0) { $0 + max(0, $1.fields.number(field) ?? 0) } }
 
   var errors: Double { sum("errors") }
-  var misses: Double { sum("misses") }
+  var misses: Double { lines.reduce(0) { $0 + $1.unexpectedMisses } }
   var missShare: Double { min(1, misses / max(1, sum("requests"))) }
   var samples: Double { sum("samples") }
 
@@ -121,6 +121,12 @@ struct ConfigurationResults {
   var caveats: [String] {
     (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
       + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats + networkCaveats
+      + sizeCaveats
+  }
+
+  /// Repeated values compress too well. The results do not say which engines compress, so every size is marked.
+  var sizeCaveats: [String] {
+    lines.contains { $0.repeatsRecords && Metric.size.value($0.fields) != nil } ? ["size too small if compressed"] : []
   }
 
   /// The longest round trip between the members, in nanoseconds. Nil without a delay.

@@ -26,8 +26,10 @@ package struct Configurations {
     for one in sorted {
       let label = one.configuration.label
       let sameLabel = sorted.filter { $0.configuration.label == label }
+      // A label that the user chose has the first claim to a name.
+      let shown = sorted.contains { $0.line.label == one.line.name } ? label : one.line.name
       let name =
-        (label.isEmpty ? "unnamed" : label.sanitized) + (sameLabel.count < 2 ? "" : tell(one, apart: sameLabel) ?? "")
+        (label.isEmpty ? "unnamed" : shown.sanitized) + (sameLabel.count < 2 ? "" : tell(one, apart: sameLabel) ?? "")
       let duplicates = order.count { $0 == name || $0.hasPrefix(name + " #") }
       order.append(duplicates == 0 ? name : "\(name) #\(duplicates + 1)")
       names[one.configuration] = order.last

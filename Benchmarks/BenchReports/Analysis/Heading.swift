@@ -36,10 +36,38 @@ func sharedConditions(of results: [ConfigurationResults]) -> String {
     let own = phrases.filter { !common.contains($0) }
     return own.isEmpty ? "" : name + " with " + own.joined(separator: ", ")
   }
-  return ([common.joined(separator: ", ")] + others).distinct.joined(separator: "; ").sanitized
+  let files = results.compactMap(\.lines.first?.sourcePhrase).sorted() + requestPhrases(results)
+  return ([common.joined(separator: ", ")] + others + files).distinct.joined(separator: "; ").sanitized
+}
+
+/// `gets of the 100 keys in the file log, 50 % absent`, for each file of requests.
+private func requestPhrases(_ results: [ConfigurationResults]) -> [String] {
+  let replays = results.flatMap(\.lines).filter { $0.replaysRequests && $0.fields["operation"] == nil }
+  let files = Dictionary(grouping: replays) { $0.fields.text("requests_hash") }
+  return files.values.map { lines in
+    // The floor finds every key.
+    func sum(_ field: String) -> Double {
+      lines.filter { $0.program != "floor" }.reduce(0) { $0 + ($1.fields.number(field) ?? 0) }
+    }
+    let (fields, absent) = (lines[0].fields, sum("misses") / sum("requests"))
+    let share = absent > 0 && absent < 0.005 ? "under 1 %" : percent(absent)
+    // With several files, the names of the loads have only the hash.
+    let hash = files.count > 1 ? " (\(Load(fields).phrase("requests_hash")))" : ""
+    return "gets of the \(counted(fields.text("request_keys"), "key")) in the file \(fields.text("requests_file"))"
+      + hash + (absent.isFinite ? ", \(share) absent" : "")
+  }.sorted()
 }
 
 extension ResultLine {
+  /// How the records were derived from the data file's. Nil if they are the same.
+  fileprivate var sourcePhrase: String? {
+    guard fields["source_records"] != nil else { return nil }
+    let (own, source) = (counted(fields.text("n"), "record"), counted(fields.text("source_records"), "record"))
+    return repeatsRecords
+      ? "the \(own) repeat the file's \(source), with a suffix on each key"
+      : "a sample of \(own) from the file's \(source)"
+  }
+
   /// The conditions in words, in a fixed order. One is empty if it has its default, and nil if it does not apply.
   fileprivate var phrases: [String?] {
     let load = Load(fields)
@@ -54,13 +82,15 @@ extension ResultLine {
       load.phrase("key_bytes"),
       load.phrase("value_bytes") + (load["data"] == "file" || fields["value_sizes"] != nil ? " on average" : ""),
       load.phrase("value_sizes"),
+      fields["engine"] == nil ? nil : isGenerated ? "values of random bytes that do not compress" : "",
       condition("prefix") { "prefix " + $0 }
         ?? (fields["existing_prefix"] as? String).map { $0.isEmpty ? "" : "prefix " + $0 },
     ]
     let ofLoad: [String?] = [
       load["threads"].isEmpty ? "" : counted(load["threads"], load["suite"] == "engine" ? "thread" : "client"),
       load.phrase("connections"), load.phrase("window"), load.phrase("limit"),
-      phrase("distribution", unless: isYCSB ? "" : "uniform"), phrase("client_threads", unless: "1"),
+      replaysRequests ? "" : phrase("distribution", unless: isYCSB ? "" : "uniform"),
+      phrase("client_threads", unless: "1"),
       phrase("cache", unless: "warm"), load.phrase("event_list"), load.phrase("memory_limit"), load.phrase("restart"),
       condition("thin") { $0 == "1" ? "" : "thin " + $0 }, condition("seconds") { $0 + " s each" },
       condition("operations") { counted($0, "operation") },
@@ -75,7 +105,7 @@ extension ResultLine {
     func phrase(_ field: String, unless usual: String, _ text: (String) -> String) -> String {
       ["", usual].contains(fields.text(field)) ? "" : text(fields.text(field))
     }
-    let memory = fields.number("memory").map { Metric.memory.text($0) + " of memory" }
+    let memory = (hasMemoryShare ? nil : self.memory).map { Metric.memory.text($0) + " of memory" }
     let isDurable = fields["engine"] != nil && fields.text("config").contains("durable writes")
     let all: [String?] = [
       phrase("target", unless: "") { "target " + $0 },

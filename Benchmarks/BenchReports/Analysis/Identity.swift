@@ -28,14 +28,17 @@ struct Identity: Hashable {
   /// The identity of each line. `host` names a line's machine.
   static func all(_ results: Results, host: (ResultLine) -> String) -> [Identity] {
     let lines = results.lines
+    // An engine's options, such as the size of its cache, follow a load's memory limit. It is still one configuration.
+    let unlimitedFirst = lines.filter { !$0.hasMemoryShare } + lines.filter(\.hasMemoryShare)
+    let usual = Dictionary(unlimitedFirst.map { ([$0.run, $0.label], $0) }) { first, _ in first }
     var all = lines.map { line in
+      let settings = (line.hasMemoryShare ? usual[[line.run, line.label]] ?? line : line).settings
       let run = results.runs[line.run]
       let known = run?.hashes(line.label) ?? ""
       let commit = line.isNeedletailSystem ? run?.fields.text("commit") ?? "" : ""
       return Identity(
         load: Load(line.fields, host: host(line)),
-        configuration: Configuration(
-          label: line.label, program: known.isEmpty ? commit : known, settings: line.settings))
+        configuration: Configuration(label: line.label, program: known.isEmpty ? commit : known, settings: settings))
     }
     for group in Dictionary(grouping: lines.indices, by: { all[$0].load }).values {
       let names = differing(group.map { lines[$0].inputs })

@@ -6,9 +6,8 @@ package struct Load: Hashable, Comparable {
   private static let fields = [
     "suite", "test", "shape", "n", "threads", "connections", "depth", "value_bytes", "watchers", "window", "loop",
     "target_per_s", "memory_limit", "key_bytes", "limit", "distribution", "client_threads", "cache", "data",
-    "event_list", "thin", "commit_rate", "restart", "beside_list", "within", "value_sizes", "inputs", "host",
-    "background",
-    "operation",
+    "event_list", "thin", "commit_rate", "restart", "beside_list", "within", "value_sizes", "requests_hash",
+    "memory_share", "inputs", "host", "background", "operation",
   ]
 
   private var values: [String]
@@ -115,6 +114,9 @@ package struct Load: Hashable, Comparable {
     case "cache", "data": value + " " + field
     case "commit_rate": grouped(value) + " commits/s"
     case "memory_limit": readable(Double(value) ?? 0) + "B of memory"
+    case "memory_share": "memory for \(shareText(Double(value) ?? 0)) of the data"
+    case "distribution" where value == "file": "keys from a file"
+    case "requests_hash": "requests " + value.prefix(8)
     case "restart": "restarted"
     case "beside_list": "beside " + background.map(\.title).joined(separator: " and ")
     case "host": "on " + value
@@ -143,9 +145,10 @@ package struct Load: Hashable, Comparable {
       title, part("threads"), phrase("watchers"),
       part("connections", always: target == nil && !isSearch && self["watchers"].isEmpty || isNamed("depth")),
       part("window"), self["data"] == "file" ? "" : part("shape"), part("n"), size("key_bytes"), size("value_bytes"),
-      part("value_sizes"), phrase("inputs"), part("limit"), part("distribution"), part("client_threads"), part("cache"),
-      part("data"), part("event_list"), phrase("thin"), phrase("commit_rate"), part("memory_limit"), part("restart"),
-      phrase("beside_list"), isSearchStep ? "search step" : latencyLimit?.title ?? "", part("host"),
+      part("value_sizes"), phrase("inputs"), part("limit"), part("distribution"), part("requests_hash"),
+      part("client_threads"), part("cache"), part("data"), part("event_list"), phrase("thin"), phrase("commit_rate"),
+      part("memory_limit"), phrase("memory_share"), part("restart"), phrase("beside_list"),
+      isSearchStep ? "search step" : latencyLimit?.title ?? "", part("host"),
     ]
     return parts.filter { !$0.isEmpty }.joined(separator: ", ").sanitized
       + (operationName.isEmpty ? "" : ": " + operationName)
@@ -159,6 +162,13 @@ package struct Load: Hashable, Comparable {
     guard let target else { return plain ?? test }
     return grouped(JSONLine.figure(target)) + (plain.map { " \($0)/s" } ?? " \(test) requests/s")
   }
+}
+
+/// `all`, `1/4` or `30 %`
+func shareText(_ share: Double) -> String {
+  let parts = (1 / share).rounded()
+  guard abs(parts * share - 1) < 1e-3 else { return percent(share) }
+  return parts == 1 ? "all" : "1/" + JSONLine.figure(parts)
 }
 
 /// Short names for loads. A field is omitted if all loads of the same suite and loop share its value.
@@ -176,11 +186,11 @@ package struct LoadNames {
     }
   }
 
-  /// The load's short name. Many tests imply a distribution, so the distribution is named only if it varies within a
-  /// test.
+  /// The load's short name. Many tests imply a distribution, and only gets have a file of requests, so these are named
+  /// only if they vary within a test.
   package subscript(_ load: Load) -> String {
     load.name(varyingInShape: varying[load["shape"]] ?? []) {
-      varying[$0 == "distribution" ? load.what : load.family]?.contains($0) ?? false
+      varying[["distribution", "requests_hash"].contains($0) ? load.what : load.family]?.contains($0) ?? false
     }
   }
 }

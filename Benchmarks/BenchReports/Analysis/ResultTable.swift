@@ -6,6 +6,8 @@ import Foundation
 struct ResultTable {
   enum Format: String, CaseIterable, ExpressibleByArgument {
     case text, markdown, csv, json
+
+    var isForScripts: Bool { self == .csv || self == .json }
   }
 
   struct Cell {
@@ -52,12 +54,14 @@ struct ResultTable {
   var hidden: Set<String> = []
   var headings: [String: String] = [:]
 
-  /// CSV has no place for the heading and the notes, so they go to standard error.
-  func write(_ format: Format, heading: String, notes: [String]) {
+  /// CSV has no place for the heading and the notes, so they go to standard error. `opening` has lines of
+  /// Markdown, which only that format shows.
+  func write(_ format: Format, heading: String, opening: [String] = [], notes: [String]) {
     switch format {
     case .text: print(([heading] + aligned + notes).joined(separator: "\n"))
     case .markdown:
-      print(([Self.markdown(heading), ""] + markdown + notes.map { "\n" + Self.markdown($0) }).joined(separator: "\n"))
+      let start = [Self.markdown(heading), ""] + opening
+      print((start + markdown + notes.map { "\n" + Self.markdown($0) }).joined(separator: "\n"))
     case .json:
       let list = notes.map(JSONLine.quoted).joined(separator: ",")
       print("{\"results\":[\n\(json)\n],\"notes\":[\(list)],\"heading\":\(JSONLine.quoted(heading))}")
@@ -89,14 +93,14 @@ struct ResultTable {
     }
   }
 
-  private var markdown: [String] {
+  var markdown: [String] {
     let columns = columns
     var lines = (0...rows.count).map { i in columns.map { Self.markdown($0.cells[i]) } }
     lines.insert(columns.map { $0.isNumber ? "---:" : "---" }, at: 1)
     return lines.map { "| " + $0.joined(separator: " | ") + " |" }
   }
 
-  private static func markdown(_ text: String) -> String {
+  static func markdown(_ text: String) -> String {
     // Escape by Unicode scalar, so that a combining mark cannot hide the character before it.
     text.unicodeScalars.map { ("\\`*_[]<>|&~#$@".unicodeScalars.contains($0) ? "\\" : "") + String($0) }.joined()
   }

@@ -26,17 +26,43 @@ package struct ResultLine {
   /// The JSON text. Empty for a line that was derived for one operation.
   package let text: String
   package let pauses: PauseExposure?
+  /// Scripts select results by their labels, so `name` is the label in the formats that they read.
+  var keepsLabel = false
 
   package var isSaturated: Bool { fields.flag("saturated") == true }
 
   package var program: String { fields.text(fields["server"] == nil ? "engine" : "server") }
 
-  /// The configuration's name.
+  /// The configuration's name in files and flags.
   package var label: String { fields.text("label") }
+
+  /// The configuration's name in a report. It differs from the label only if the benchmark chose that.
+  var name: String {
+    let isDefault = label == program || memory.map { label == program + " " + Metric.memory.text($0) } == true
+    return isDefault && !keepsLabel ? programName + label.dropFirst(program.count) : label
+  }
+
+  /// Only flags and files call Needletail's engine `backend`.
+  var programName: String { fields.text("engine") == "backend" ? "Needletail" : program }
+
+  /// The memory limit in bytes, whether the configuration or the load sets it.
+  var memory: Double? { fields.number("memory").flatMap { (1...1e18).contains($0) ? $0 : nil } }
+
+  /// Whether the load sets the memory limit, as a share of the data.
+  var hasMemoryShare: Bool { fields["memory_share"] != nil }
+
+  /// Whether the keys to get come from a file.
+  var replaysRequests: Bool { fields["requests_hash"] != nil }
+
+  /// The requests that should have found their keys and did not. A file's absent keys are part of its workload.
+  var unexpectedMisses: Double { replaysRequests ? 0 : max(0, fields.number("misses") ?? 0) }
+
+  /// Whether there are more records than the data file has.
+  var repeatsRecords: Bool { fields.number("source_records") ?? .infinity < fields.number("n") ?? 0 }
 
   /// True for Needletail, false for a comparison system.
   package var isNeedletailSystem: Bool {
-    program.lowercased().hasPrefix("needletail") || ["backend", "c"].contains(program)
+    program.lowercased().hasPrefix("needletail") || ["backend", "c", "compressed"].contains(program)
   }
 
   var hasReplicas: Bool { fields.number("replicas") ?? 0 > 0 }
@@ -115,6 +141,9 @@ package struct Results {
     isSelection = false
     try parse(Data(text.utf8), "the results")
   }
+
+  /// For the formats that scripts read.
+  mutating func keepLabels() { for i in lines.indices { lines[i].keepsLabel = true } }
 
   /// Whether a run has stopped before its last measurement. Only a run with `marks_end` can show that.
   var isUnfinished: Bool {

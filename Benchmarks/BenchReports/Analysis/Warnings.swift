@@ -22,10 +22,10 @@ extension Analysis {
       results.lines.first { $0.fields["skipped_records"] != nil }.map {
         Self.skipWarning($0.fields.text("skipped_records"), $0.fields.text("key_bytes_max")).sanitized
       },
-      results.lines.first { $0.fields.text("data") == "file" && $0.fields.number("n") ?? .infinity < 1_000 }.map {
-        "The data file has only \(counted($0.fields.text("n").sanitized, "record")). Results need 1,000 or many more to be "
-          + "typical of a real store."
-      },
+      results.lines.lazy.compactMap(\.fewRecordsWarning).first,
+      results.lines.contains { $0.repeatsRecords && $0.fields["engine"] != nil }
+        ? "The records repeat, and repeated values compress too well: the sizes of engines that compress are too small."
+        : nil,
       affected { $0.misses > 0 }.map { "Requests did not find their keys, and misses are faster than hits: \($0)." },
       affected { $0.errors > 0 }.map { "Requests failed: \($0)." },
       affected(\.isClientBound).map { "The client was the bottleneck: \($0). Raise client-threads." },
@@ -46,7 +46,7 @@ extension Analysis {
       isUnmerged ? "Results without histograms show the median of their repetitions' percentiles." : nil,
     ]
     let handicaps = results.lines.compactMap { line in
-      (line.fields["handicap"] as? String).map { "\(line.label): \($0), which is slower." }
+      (line.fields["handicap"] as? String).map { "\(line.name): \($0), which is slower." }
     }
     let flaws = results.lines.compactMap { ($0.fields["flaw"] as? String)?.sanitized }.distinct
     return found.compactMap { $0 } + networkWarnings + flaws + coldWarnings + missingPercentiles
@@ -64,12 +64,13 @@ extension Analysis {
     let lines = results.lines.filter { $0.readsDisk && $0.fields.text("suite") == "engine" }
     let lmdb = lines.filter { $0.program.hasPrefix("lmdb") }
     let modes = Set(lmdb.map { $0.fields.text("config").contains("MDB_NORDAHEAD") })
-    let gets = lines.filter { $0.fields.text("test") == "get" && !$0.isSampled }
+    // With memory for a share of the data, finding that share in the cache is the purpose.
+    let gets = lines.filter { $0.fields.text("test") == "get" && !$0.isSampled && !$0.hasMemoryShare }
     func thin(_ line: ResultLine) -> Int { line.conditions["thin"].flatMap { Int("\($0)") } ?? 1 }
     // Beside a shorter run, a longer one is meant to fill the cache. No disk responds within 15 µs.
     let thinnest = gets.map(thin).max()
     let warmed = gets.filter { thin($0) == thinnest && Metric.p50.value($0.fields) ?? .infinity < 15_000 }
-      .map(\.label.sanitized)
+      .map(\.name.sanitized)
     let found: [String?] = [
       warmed.isEmpty
         ? nil
@@ -87,7 +88,7 @@ extension Analysis {
     let affected = lines.filter { ["tmpfs", "ramfs"].contains($0.fields.text("filesystem")) && $0.dependsOnDisk }
     guard let filesystem = affected.first?.fields.text("filesystem") else { return nil }
     return
-      "The data of \(Set(affected.map(\.label)).sorted().joined(separator: ", ").sanitized) is on \(filesystem), where "
+      "The data of \(Set(affected.map(\.name)).sorted().joined(separator: ", ").sanitized) is on \(filesystem), where "
       + "syncs cost nothing and no cache is cold. Use --dir with a directory on a disk."
   }
 
@@ -137,6 +138,15 @@ extension Analysis {
 }
 
 extension ResultLine {
+  fileprivate var fewRecordsWarning: String? {
+    let field = repeatsRecords ? "source_records" : "n"
+    guard fields.text("data") == "file", fields.number(field) ?? .infinity < 1_000 else { return nil }
+    let subject = repeatsRecords || fields["source_records"] == nil ? "The data file" : "The sample"
+    return
+      "\(subject) has only \(counted(fields.text(field).sanitized, "record")). Results need 1,000 or many more to be "
+      + "typical of a real store."
+  }
+
   /// Whether the measurement syncs writes, or means to read from the disk.
   fileprivate var dependsOnDisk: Bool {
     if readsDisk { return true }

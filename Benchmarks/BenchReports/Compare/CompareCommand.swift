@@ -20,7 +20,8 @@ package struct CompareCommand: ParsableCommand {
       even if the keys have changed.
 
       A change is marked 'sure' if it exceeds --threshold and is significant at --alpha after correction for all \
-      compared metrics. Only such a change is called better or worse. Use 10 repetitions; 3 detect only large changes.
+      compared metrics. Only such a change is called better or worse. Use 10 repetitions; 3 detect only large changes. \
+      Two rates are not compared if the lower one is client-bound.
       """)
 
   @Argument(help: "The result file of the baseline run.") var old: String
@@ -70,10 +71,11 @@ package struct CompareCommand: ParsableCommand {
     let (rules, filters) = (try rules(), try filters())
     let comparison: Comparison
     do {
-      let first = try ResultFile(path: old, filters: filters, operation: operation)
-      let sides =
-        try new.map { (old: first, new: try ResultFile(path: $0, filters: filters, operation: operation)) }
-        ?? first.sides()
+      func read(_ path: String) throws -> ResultFile {
+        try ResultFile(path: path, filters: filters, operation: operation, keepsLabels: format.isForScripts)
+      }
+      let first = try read(old)
+      let sides = try new.map { (old: first, new: try read($0)) } ?? first.sides()
       comparison = try Comparison(
         old: sides.old.withPrefixes(of: sides.new), new: sides.new.withPrefixes(of: sides.old), rules: rules)
     } catch {

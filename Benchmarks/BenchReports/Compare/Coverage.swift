@@ -71,7 +71,7 @@ struct Coverage {
       "a background load misses its rate": { isMeasured && $0.missesBackgroundRate },
       "the server is saturated": { isMeasured && $0.isSaturated },
       "requests fail": { $0.fields.number("errors") ?? 0 > 0 },
-      "requests have misses": { $0.fields.number("misses") ?? 0 > 0 },
+      "requests have misses": { $0.unexpectedMisses > 0 },
       "no request succeeds": {
         isMeasured && ($0.fields.number("requests") == 0 || $0.fields.number("ops_per_s") == 0)
       },

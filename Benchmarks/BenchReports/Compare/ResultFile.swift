@@ -29,7 +29,7 @@ struct ResultFilter {
 
 struct ResultFile {
   /// The suffix that `--against` adds to the label of the older binary.
-  private static let before = " before"
+  static let before = " before"
 
   var participants: [Cell: ConfigurationResults] = [:]
   let isUnfinished: Bool
@@ -38,13 +38,9 @@ struct ResultFile {
   private(set) var programs: [String: Set<String>] = [:]
 
   /// A line must match one filter of each key.
-  init(path: String, filters: [ResultFilter], operation: String?) throws {
-    let results = try Results(paths: [path], operation: operation)
-    isUnfinished = results.isUnfinished
-    for run in results.runs.values {
-      hosts.insert(run.host)
-      for label in run.programs.keys { programs[label, default: []].insert(run.hashes(label)) }
-    }
+  init(path: String, filters: [ResultFilter], operation: String?, keepsLabels: Bool = false) throws {
+    var results = try Results(paths: [path], operation: operation)
+    if keepsLabels { results.keepLabels() }
     let byKey = Dictionary(grouping: filters, by: \.key).values
     let lines = results.lines.filter { line in
       // A filter on the label selects both sides of `--against`.
@@ -59,6 +55,15 @@ struct ResultFile {
       let text = filters.map { "--filter \($0.key)=\($0.value)" }.joined(separator: " ")
       throw BenchError("no result of \(path) matches \(text); use a field and a value of its lines")
     }
+    self.init(lines, of: results)
+  }
+
+  init(_ lines: [ResultLine], of results: Results) {
+    isUnfinished = results.isUnfinished
+    for run in results.runs.values {
+      hosts.insert(run.host)
+      for label in run.programs.keys { programs[label, default: []].insert(run.hashes(label)) }
+    }
     // Drop the steps of capacity searches. Each step's rate depends on earlier results, so they are not a random
     // sample.
     let limits = Dictionary(grouping: results.lines, by: \.run).mapValues { Set($0.compactMap(\.existingLimit)) }
@@ -66,11 +71,11 @@ struct ResultFile {
       var load = Load(line.fields)
       if let limit = line.existingLimit { load = load.ofLiveKeys(limit: limits[line.run]?.count == 1 ? "" : limit) }
       return Cell(
-        load: load, label: line.label, axes: line.axes, reads: line.fields.text("reads"),
+        load: load, label: line.name, axes: line.axes, reads: line.fields.text("reads"),
         isSubject: line.isNeedletailSystem || line.hasReplicas || line.isTarget,
         prefix: line.fields["existing_prefix"] as? String)
     }
-    participants = cells.mapValues { ConfigurationResults(label: $0[0].label, lines: $0) }
+    participants = cells.mapValues { ConfigurationResults(label: $0[0].name, lines: $0) }
   }
 
   /// Splits an `--against` run into its old and new binaries. Their repetitions are paired.

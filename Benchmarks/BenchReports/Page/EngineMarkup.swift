@@ -32,7 +32,8 @@ struct EngineMarkup {
     var panels: [(title: String, rows: [Row])] = []
     for row in rows {
       let test = datasets.count > 1 ? row.ranking.load["test"].sanitized : "speed"
-      let title = row.ranking.figure == .size ? "size on disk (less is better)" : test
+      let notes = (["less is better"] + row.bars.flatMap(\.participant.sizeCaveats)).distinct
+      let title = row.ranking.figure == .size ? "size on disk (\(notes.joined(separator: "; ")))" : test
       if panels.last?.title != title { panels.append((title, [])) }
       panels[panels.count - 1].rows.append(row)
     }
@@ -49,8 +50,7 @@ struct EngineMarkup {
     return looks.order.compactMap { label in
       let logs = bars.filter { $0.label == label }.map { log($0.ratio) }
       if logs.isEmpty { return nil }
-      let name = label != "backend" ? "" : " (Needletail)"
-      return "<span class=\"r\(looks.index(label))\">\(looks.name(label))\(name) "
+      return "<span class=\"r\(looks.index(label))\">\(looks.name(label)) "
         + "<b>\(times(exp(logs.reduce(0, +) / Double(logs.count))))</b> <small>geometric mean</small></span>"
     }.joined()
   }

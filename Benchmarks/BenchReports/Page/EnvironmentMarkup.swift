@@ -87,7 +87,7 @@ struct EnvironmentMarkup {
   private func facts(_ line: ResultLine) -> [String] {
     let program = analysis.results.runs[line.run]?.program(line.label) ?? [:]
     let hash = program["sha256"] == nil ? "" : "SHA-256 " + program.text("sha256").prefix(12)
-    return [line.program == line.label ? "" : line.program, program.text("version"), hash]
+    return [line.programName == line.name ? "" : line.programName, program.text("version"), hash]
       + line.fields.text("config").components(separatedBy: "; ") + line.settingPhrases.compactMap { $0 }
       + [line.fields.text("filesystem")]
   }

@@ -43,7 +43,9 @@ package struct ReportCommand: ParsableCommand {
     let figures = try percentiles.map {
       try Metric.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
     }
-    let analysis = Analysis(try Results(paths: results, operation: operation), percentiles: figures ?? [])
+    var read = try Results(paths: results, operation: operation)
+    if format?.isForScripts == true { read.keepLabels() }
+    let analysis = Analysis(read, percentiles: figures ?? [])
     if let out { try write(Page(analysis).text, to: out, flag: "--out") }
     if let svg { try write(BarChartSVG(analysis).text, to: svg, flag: "--svg") }
     guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
