@@ -53,21 +53,21 @@ def answers(report, bench: str, folder: str, rng: random.Random) -> None:
     speeds = {"quick": 50.0, "twin": 50.0, "slow": 150.0}
     # The seed is fixed, because with some seeds equal configurations differ by chance.
     out = told(bench, written(folder, "known", measured(random.Random(1), speeds, [500, 5_000])))
-    report.check("5,000 reads/s, median: no winner" in out and "Too close to call." in out, "equal ones are too close to call", out)
+    report.check("No configuration has a significant lead in median latency at 5,000" in out and "too close to call" in out, "equal ones are too close to call", out)
     report.check("slower, sure" in out and "10 repetitions" in out, "three times the latency is sure", out)
     report.check("500 reads/s, median" in out and "500 reads/s, 99th" not in out, "no p99 of 500 requests", out)
     report.check("5,000 reads/s, 99th percentile" in out, "a p99 of 5,000 requests", out)
 
     out = told(bench, written(folder, "limit", measured(rng, {"quick": 50.0, "slow": 150.0, "stuck": 500.0}, [1_000, 5_000])))
-    report.check("5,000 reads/s, median: quick, " in out and "Statistically significant." in out.splitlines()[2], "the best one is named", out)
+    report.check(out.splitlines()[2].startswith("quick wins with the lowest median latency at 5,000 reads/s"), "the best one is named", out)
     report.check("saturated at 2 k/s" in out, "who fell behind has a rate and no latency", out)
 
     first = {"matrix": "small", "ask": {"rate": 1_000, "latency": "p99"}}
     out = told(bench, written(folder, "asked", measured(rng, speeds, [1_000, 5_000]), first))
-    report.check(out.startswith("small, 10 rep") and "1,000 reads/s, 99th percentile" in out.splitlines()[2], "what was asked comes first", out)
+    report.check(out.startswith("small, 10 rep") and "p99 latency at 1,000 reads/s" in out.splitlines()[2], "what was asked comes first", out)
 
     few = measured(rng, {"quick": 50.0, "slow": 500.0}, [1_000], reps=2)
-    report.check("Too few repetitions" in told(bench, written(folder, "few", few)), "two repetitions are not sure of anything")
+    report.check("too few repetitions for a verdict" in told(bench, written(folder, "few", few)), "two repetitions are not sure of anything")
     path = written(folder, "again", few)
     report.check("2 repetitions" in told(bench, path, path), "one file twice is not more repetitions")
     more = written(folder, "more", measured(rng, {"quick": 50.0, "slow": 500.0}, [1_000], reps=4))
@@ -105,7 +105,7 @@ def files(report, bench: str, folder: str, rng: random.Random, full: bool) -> No
         return told(bench, path)
 
     out = some("cut", text[:-40])
-    report.check("last line is truncated" in out and "median: one" in out, "a cut last line is left out, and told", out)
+    report.check("last line is truncated" in out and "one wins" in out, "a cut last line is left out, and told", out)
     for name, content, words in (
         ("empty", "", "is empty"),
         ("first-line", text.splitlines()[0] + "\n", "no measurements follow"),
@@ -226,7 +226,7 @@ LOOK = """(() => {
   const wide = document.documentElement.scrollWidth - innerWidth
   const text = document.body.innerText
   return { seen, charts, wide, rows: document.querySelectorAll('#all tbody tr').length, strange: /NaN|undefined|Infinity|null/.test(text),
-    answer: document.querySelector('#first').innerText }
+    answer: document.querySelector('#answer').innerText, lead: document.querySelector('#lead').innerText }
 })()"""
 
 
@@ -348,7 +348,7 @@ def timeline(report, browser: Browser, url: str, pictures: str | None, full: boo
                 f"failover: {width} px, {scheme}: three lines, two with errors, one event", (seen, browser.complaints[:3]))
     answer = seen["answer"]
     report.check(
-        answer.startswith("needletail") and all(word in answer for word in ("limit", "900 errors", "Raise client-threads", "linearizable", "max")),
+        seen["lead"].startswith("needletail") and all(word in answer for word in ("limit", "900 errors", "Raise client-threads", "linearizable", "max")),
         "failover: the floor does not win, and errors and client-bound results are marked", answer)
     drawn = "document.querySelector('#timeline figure').innerHTML"
     views = set()

@@ -92,7 +92,7 @@ MIX = mixed("reader", 1e5, 8e7) + mixed("writer", 3e5, 2e7)
 @pytest.mark.smoke
 def test_the_report_starts_with_the_reads(bench: Bench) -> None:
     text = bench.report(MIX, first=ASK_P99)
-    assert re.search(r": read, 99th percentile: reader, 10\d µs", text.splitlines()[2])
+    assert re.search(r"reader wins with the lowest p99 latency .*: read: 10\d µs", text.splitlines()[2])
     assert re.search(r": update, 99th percentile: writer, 2\d(\.\d)? ms", text)
     assert "5 repetitions" in text.splitlines()[0]
 
@@ -156,9 +156,9 @@ def test_a_missed_background_rate_is_noted(bench: Bench) -> None:
 @pytest.mark.smoke
 def test_capacity_is_the_first_answer(bench: Bench) -> None:
     text = bench.report(search("small", 1000) + search("large", 4000) + search("none", 0))
-    assert "p99 within 1 ms, capacity: large, 4 k/s. Statistically significant." in text.splitlines()[2]
+    assert text.splitlines()[2].startswith("large wins with the highest capacity for reads, p99 within 1 ms: 4 k/s")
     assert re.search(r"none .*no rate meets the limit", text) and "search step" not in text
-    assert "capacity: none." in bench.report(search("none", 0))
+    assert "No rate meets the limit for reads" in bench.report(search("none", 0))
 
 
 @pytest.mark.parametrize("limiter, note", [
@@ -264,7 +264,7 @@ class Page:
 
 def test_page_opens_on_the_reads(page: Page) -> None:
     page.open(MIX)
-    assert page.texts("#load option:checked")[0].endswith(": read") and page.texts("#first .win") == ["reader"]
+    assert page.texts("#load option:checked")[0].endswith(": read") and page.texts("#lead")[0].startswith("reader wins")
     page.choose_load(": update")
     assert page.texts("#first .win") == ["writer"]
     assert not page.texts("#sweep")
@@ -285,14 +285,14 @@ def test_page_draws_latency_by_background_load(page: Page) -> None:
 
 def test_page_of_a_search_shows_the_limit(page: Page) -> None:
     page.open(search("small", 1000) + search("large", 4000))
-    assert page.texts("#first .win") == ["large"] and "p99 within 1 ms is 4 k/s" in page.texts("#first")[0]
+    assert page.texts("#lead")[0].startswith("large wins") and "p99 within 1 ms is 4 k/s" in page.texts("#first")[0]
     assert len(page.texts("#loads path.limit")) == 1 and "limit, 1 ms" in page.texts("#loads svg text")
     assert len(page.texts("#loads path.line")) == 2
 
 
 def test_page_of_a_failed_search(page: Page) -> None:
     page.open(search("none", 0))
-    assert page.texts("#first .win") == ["None"]
+    assert page.texts("#lead")[0].startswith("No rate meets the limit")
 
 
 def eventful(label: str) -> list[Row]:

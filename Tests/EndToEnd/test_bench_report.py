@@ -53,7 +53,7 @@ def test_a_stall_decides_the_ranking_but_is_not_significant(bench: Bench) -> Non
     stalled = [[1e5] * 1000] * 4 + [[1e5] * 900 + [5e7] * 100]
     lines = rows(stalled, label="stalls") + steady(2e5, label="even")
     text = bench.report(lines, first={"ask": {"rate": 2000, "latency": "p99"}})
-    assert re.search(r"99th percentile: no winner \(even 20\d µs, .*\). Not significant", text)
+    assert re.search(r"No configuration has a significant lead in p99 latency .*: even has 20\d µs", text)
     assert re.search(r"stalls +(49.\d|50(.\d)?) ms +100 µs .* baseline", text) and re.search("even .*  not significant", text)
     assert "median: stalls, 100 µs. Statistically significant." in text
 
@@ -80,7 +80,7 @@ def test_results_without_histograms_show_medians(bench: Bench) -> None:
 def test_chosen_percentiles(bench: Bench) -> None:
     lines = rows([[1e5] * 99_000 + [1e6] * 980 + [1e7] * 20])
     assert [metric for _, metric in bench.results(lines, "--percentiles 99.99,75,p99.5")] == ["p75", "p99.5", "p9999"]
-    assert "99.99th percentile: 9.99 ms" in bench.report(lines, first={"ask": {"latency": "p9999"}}).splitlines()[2]
+    assert "a p99.99 latency of 9.99 ms" in bench.report(lines, first={"ask": {"latency": "p9999"}}).splitlines()[2]
 
 
 def test_ratios_are_to_the_first_configuration(bench: Bench) -> None:
@@ -91,9 +91,9 @@ def test_ratios_are_to_the_first_configuration(bench: Bench) -> None:
 def test_the_floor_is_the_limit_and_never_wins(bench: Bench) -> None:
     floor = steady(1e4, server="floor", label="floor")
     text = bench.report(floor + steady(1e5))
-    assert "median: needletail, " in text
-    assert re.search(r"\n +floor .* 0.1× .* limit\n", text)
-    assert ": floor" not in bench.report(floor + steady(1e5, saturated=True))
+    assert text.splitlines()[2].startswith("needletail has a median latency")
+    assert re.search(r"\n +floor .* 0.1× .* limit\n +needletail ", text)
+    assert "floor" not in bench.report(floor + steady(1e5, saturated=True)).splitlines()[2]
     assert bench.compare(floor + steady(1e5), steady(2e4, server="floor", label="floor") + steady(2e5)) == 2
 
 
@@ -175,15 +175,15 @@ def test_sampled_latencies_are_marked(bench: Bench) -> None:
 
 
 @pytest.mark.skipif(not program(), reason="chromium is not installed")
-@pytest.mark.parametrize(("rate", "headline", "verdict"), [(1_500_000, "No winner", "too close to call"), (100_000, "a", "slower, sure")])
+@pytest.mark.parametrize(("rate", "headline", "verdict"), [(1_500_000, "No configuration", "too close to call"), (100_000, "a wins", "slower, sure")])
 def test_the_page_has_one_verdict_and_separate_axis_labels(bench: Bench, rate: int, headline: str, verdict: str) -> None:
     closed = {"loop": "closed", "target_per_s": None}
     bench.report(steady(1e5, label="a", ops_per_s=1_500_000, **closed) + steady(1e5, label="b", ops_per_s=rate, **closed), "--out page.html")
     with Browser(program()) as browser:
         browser.open((bench.directory / "page.html").as_uri(), 1280)
-        texts = browser.run("['.win', '.rank .r1 .vd', '#all .r1 .versus:not(.n)'].map(part => document.querySelector(part).textContent)")
+        texts = browser.run("['#lead', '.rank .r1 .vd', '#all .r1 .versus:not(.n)'].map(part => document.querySelector(part).textContent)")
         edges = browser.run("[...document.querySelectorAll('.rank .top span')].map(s => s.getBoundingClientRect()).flatMap(r => [r.left, r.right])")
-    assert texts == [headline, verdict, verdict]
+    assert texts[0].startswith(headline) and texts[1:] == [verdict, verdict]
     assert len(edges) >= 4 and edges == sorted(edges)
 
 

@@ -23,6 +23,7 @@ package struct Analysis {
   /// The warnings that apply to all results.
   package private(set) var warnings: [String] = []
   private(set) var goals: [Goal] = []
+  private(set) var memorySweeps: [MemorySweep] = []
   private let byLoad: [Load: (loadResults: LoadResults, rankings: [Metric: Ranking])]
 
   package init(_ results: Results, percentiles requested: [Metric] = []) {
@@ -49,10 +50,23 @@ package struct Analysis {
         (loadResults.load, (loadResults, Dictionary(uniqueKeysWithValues: rankings.map { ($0.figure, $0) })))
       })
     goals = measurements.flatMap(Goal.all)
+    memorySweeps = MemorySweep.all(self)
     warnings = findings + generalWarnings
   }
 
   func ranking(_ load: Load, _ figure: Metric) -> Ranking? { byLoad[load]?.rankings[figure] }
+
+  /// The ranking that decides a closed loop if the client limited one of the compared servers, and thereby their
+  /// latencies too. Without pipelining no client is cheaper than the server, so this is common. Nil for targets, whose
+  /// CPU time is unknown.
+  func substitute(for other: Ranking) -> Ranking? {
+    guard let rate = ranking(other.load, .rate), !rate.clientBound.isEmpty, rate.values.count > 1,
+      let cpu = ranking(rate.load, .cpu), rate.values.allSatisfy({ cpu.series($0.label) != nil })
+    else { return nil }
+    return cpu
+  }
+
+  func isSubstitute(_ cpu: Ranking) -> Bool { cpu.isSame(as: substitute(for: cpu)) }
 
   func participant(_ load: Load, _ label: String) -> ConfigurationResults? {
     byLoad[load]?.loadResults.participants.first { $0.label == label }

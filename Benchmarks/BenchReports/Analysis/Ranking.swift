@@ -26,15 +26,34 @@ package struct Ranking {
   struct Missing {
     let label: String
     let why: String
+    /// A rate that the client limited. It is shown, but says only that the server reaches at least as much.
+    var series: Series?
   }
 
   package let load: Load
   package let figure: Metric
-  /// The best value first. Each is compared with the baseline.
+  /// The places and floors, the best value first. Each is compared with the baseline.
+  let entries: [Entry]
   let places: [Entry]
-  /// The floor server is a bound and is not ranked.
-  let floors: [Entry]
+  /// The configurations without a rank.
   let missing: [Missing]
+
+  /// The floor server is a bound: it stands where its value puts it, but wins nothing.
+  var floors: [Entry] { entries.filter(\.participant.isFloor) }
+
+  /// The configurations whose rate the client limited.
+  var clientBound: [String] { missing.filter { $0.series != nil }.map(\.label) }
+
+  /// The values of the places and the rates that the client limited, the best first.
+  var values: [(label: String, value: Double)] {
+    let limited = missing.compactMap { one in one.series.map { (label: one.label, value: $0.value) } }
+    return (places.map { (label: $0.label, value: $0.series.value) } + limited).sorted {
+      figure.isRate ? $0.value > $1.value : $0.value < $1.value
+    }
+  }
+
+  /// Whether most configurations have a value.
+  var isSustained: Bool { values.count > missing.count - clientBound.count }
 
   /// Nil if the metric does not apply to the load, or if no configuration has a value for it. A ranking without values
   /// is still made for a capacity, or if `showsSaturation` is set and every configuration was saturated or missed its
@@ -62,7 +81,11 @@ package struct Ranking {
         // Do not rank this configuration: it served less background load than the others.
         missing.append(Missing(label: participant.label, why: "a background load missed its rate"))
       } else if let found = participant.series(figure) {
-        series.append((participant, found))
+        if figure == .rate, participant.isClientBound, !participant.isFloor {
+          missing.append(Missing(label: participant.label, why: "not ranked by rate", series: found))
+        } else {
+          series.append((participant, found))
+        }
       } else if participant.failedSearches > 0 {
         missing.append(
           Missing(
@@ -75,12 +98,12 @@ package struct Ranking {
     }
     let allSaturated =
       showsSaturation && loadResults.participants.allSatisfy { $0.fellBehind || $0.missesBackgroundRate }
-    if series.isEmpty && !allSaturated && figure != .capacity { return nil }
+    if series.isEmpty && missing.allSatisfy({ $0.series == nil }) && !allSaturated && figure != .capacity { return nil }
     self.missing = missing
     let baseline = series.first { !$0.participant.isFloor } ?? series.first
     series.sort { figure.isRate ? $0.series.value > $1.series.value : $0.series.value < $1.series.value }
-    let entries = baseline.map { Self.compare(series, with: $0.series) } ?? []
-    (places, floors) = (entries.filter { !$0.participant.isFloor }, entries.filter(\.participant.isFloor))
+    entries = baseline.map { Self.compare(series, with: $0.series) } ?? []
+    places = entries.filter { !$0.participant.isFloor }
   }
 
   /// All verdicts of a report come from here. Holm's correction covers the comparisons with one reference.
@@ -96,10 +119,15 @@ package struct Ranking {
 
   /// The places and floors, compared with another reference than the baseline.
   func entries(relativeTo reference: Series) -> [Entry] {
-    Self.compare((places + floors).map { ($0.participant, $0.series) }, with: reference)
+    Self.compare(entries.map { ($0.participant, $0.series) }, with: reference)
   }
 
-  package func series(_ label: String) -> Series? { (places + floors).first { $0.label == label }?.series }
+  package func series(_ label: String) -> Series? { entries.first { $0.label == label }?.series }
+
+  /// Unlike `series`, also a rate that the client limited.
+  func shownSeries(_ label: String) -> Series? { series(label) ?? missing.first { $0.label == label }?.series }
+
+  func isSame(as other: Ranking?) -> Bool { load == other?.load && figure == other?.figure }
 
   /// The first configuration in the user's order that has a result.
   var baseline: Entry? { places.first(where: \.isReference) }
@@ -109,10 +137,11 @@ package struct Ranking {
   package var isPaused: Bool { places.contains(where: \.series.isPaused) }
 
   /// The significance of the first place's lead over all others. Nil if it is alone, or if a comparison has no verdict.
+  /// A client-bound server may be faster than the first place, so it prevents a verdict too.
   var lead: Verdict? {
-    guard places.count > 1, let best = places.first else { return nil }
+    guard places.count > 1, clientBound.isEmpty, let best = places.first else { return nil }
     // Its own row counts too, so that a headline never claims what the table does not.
-    let verdicts = (entries(relativeTo: best.series).prefix(places.count) + [best]).filter { !$0.isReference }
+    let verdicts = (entries(relativeTo: best.series) + [best]).filter { !$0.isReference && !$0.participant.isFloor }
       .map(\.verdict)
     return verdicts.contains(nil) ? nil : [.unclear, .noisy].first(where: verdicts.contains) ?? .sure
   }
@@ -128,6 +157,7 @@ extension Ranking {
     case .unclear: "Too close to call."
     case .noisy where places.count > 2: "Not significant: the leader does not beat every other configuration."
     case .noisy: "Not significant in \(repetitions) repetitions."
+    case nil where !clientBound.isEmpty: "The client limited the rate."
     case nil where isPaused: "No verdict: pauses of the machine could explain a result."
     case nil where places.count > 1: "Too few repetitions for a significance test."
     case nil: places.isEmpty || missing.isEmpty ? "" : "Only one configuration has a result."

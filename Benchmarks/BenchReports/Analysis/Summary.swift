@@ -5,9 +5,14 @@ import BenchDrivers
 extension Analysis {
   /// `withRankings` adds the ranking that answers a matrix's question, and those that the table does not judge.
   package func summary(withRankings: Bool) -> String {
+    // The table ranks by the median, which does not say how much memory a goal needs.
+    summary(withRankings: withRankings, withAnswer: asksForLeastMemory)
+  }
+
+  func summary(withRankings: Bool, withAnswer: Bool) -> String {
     let judged = resultsByLoad.filter { !$0.load.isSearchStep }.flatMap(judgedRankings)
     let blocks = judged.map { load, ranking in
-      let ranked = ranking?.places.map(\.participant) ?? []
+      let ranked = ranking?.entries.map(\.participant) ?? []
       let others = load.participants.filter { one in !ranked.contains { $0.label == one.label } }
       return (ranked + others).map { row($0, load.load, ranking) }
     }
@@ -15,23 +20,29 @@ extension Analysis {
     table.hidden = configurations.count > 1 ? [] : ["ratio"]
     if hasOneDelay { table.hidden.insert("rtt") }
     var rows = table.aligned.map { "  " + $0 }[...]
-    var lines = judged.isEmpty ? [] : [heading, "", rows.removeFirst()]
+    var lines = judged.isEmpty ? [] : [heading, ""] + (withAnswer ? [answer, ""] : []) + [rows.removeFirst()]
     for ((load, ranking), block) in zip(judged, blocks) {
       lines += [title(load, ranking)] + block.map { _ in rows.removeFirst() }
     }
     if withRankings, first != nil {
       return rankingsText(after: lines) { other in
-        other.figure != .diskReads
-          && !judged.contains { $0.load.load == other.load && $0.ranking?.figure == other.figure }
+        // The table also has the rates that CPU times replace.
+        let isReplaced = other.figure == .rate && substitute(for: other) != nil
+        return other.figure != .diskReads && !isReplaced && !judged.contains { other.isSame(as: $0.ranking) }
       }
     }
     let all = (judged.compactMap(\.ranking).flatMap(ownWarnings).prefix(3) + warnings).distinct
-    return (lines + goalsText + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
+    return (lines + goalsText + memoryText + (all.isEmpty ? [] : [""] + all.map { "! " + $0 })).joined(separator: "\n")
   }
 
-  /// The rankings that decide a load. At a fixed rate the throughput is an input, so the latency decides.
+  /// The ranking that decides a load. At a fixed rate the throughput is an input, so the latency decides.
+  private func decisiveRanking(_ load: Load) -> Ranking? {
+    let main = [.capacity, .rate, asked, .p50].lazy.compactMap { $0.flatMap { ranking(load, $0) } }.first
+    return main.flatMap(substitute) ?? main
+  }
+
   private func judgedRankings(_ results: LoadResults) -> [(load: LoadResults, ranking: Ranking?)] {
-    let main = [.capacity, .rate, asked, .p50].lazy.compactMap { $0.flatMap { ranking(results.load, $0) } }.first
+    let main = decisiveRanking(results.load)
     guard main != nil || results.participants.contains(where: { $0.latencies != nil }) else { return [] }
     return [(results, main)] + (ranking(results.load, .size).map { [(results, $0)] } ?? [])
   }
@@ -46,6 +57,7 @@ extension Analysis {
     let name = names[results.load] + (mix.isEmpty ? "" : " (\(mix))")
     guard let ranking, configurations.count > 1, let base = ranking.baseline else { return name }
     return "\(name); \(ranking.figure.menuName) relative to \(base.label)"
+      + (isSubstitute(ranking) ? ", because the client limited the rate" : "")
   }
 
   private func row(_ results: ConfigurationResults, _ load: Load, _ ranking: Ranking?) -> ResultTable.Row {

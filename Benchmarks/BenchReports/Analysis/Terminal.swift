@@ -1,32 +1,34 @@
-// The text of `report`: tables for the main ranking and the upstream's CPU time, and one line for
-// each of the other rankings.
+// The text of `report`: the answer, tables for the main ranking and the upstream's CPU time, and one line for each of
+// the other rankings.
 import BenchDrivers
 import Foundation
 
 extension Analysis {
   private static let linesMax = 20
 
-  /// Empty only if there are no rankings and no warnings, as for the restart tests.
   /// With a delay between members, the summary's table comes first, because it has the round trips of every load.
   var terminal: String {
-    hasRoundTrips && requested.isEmpty ? summary(withRankings: true) : rankingsText(after: [heading]) { _ in true }
+    if hasRoundTrips, requested.isEmpty, first != nil { return summary(withRankings: true, withAnswer: true) }
+    return rankingsText(after: [heading, "", answer]) { _ in true }
   }
 
   /// `isListed` selects the rankings that get a line besides the main one.
   func rankingsText(after start: [String], isListed: (Ranking) -> Bool) -> String {
-    guard let first else { return warnings.map { "! " + $0 }.joined(separator: "\n") }
-    var lines = start
+    guard let first else { return (start + warnings.map { "! " + $0 }).joined(separator: "\n") }
+    var lines = start + goalsText + memoryText
     let tables = requested.isEmpty ? [] : rankings.filter { $0.figure.isLatency || $0.load.isSearch }
     for ranking in (tables.isEmpty ? [first] : tables) + upstreamRankings.prefix(Self.linesMax) {
-      lines += ["", sentence(ranking)] + table(ranking).aligned.map { "  " + $0 }
+      // The answer replaces the main ranking's sentence.
+      lines += ["", ranking.isSame(as: first) ? title(of: ranking) : sentence(ranking)]
+      lines += table(ranking).aligned.map { "  " + $0 }
     }
     let others = rankings.filter {
-      tables.isEmpty && $0.isInSummary && isListed($0) && !($0.load == first.load && $0.figure == first.figure)
+      tables.isEmpty && ($0.isInSummary || isSubstitute($0)) && isListed($0) && !$0.isSame(as: first)
+        && !isInShareTable($0.load)
     }
     if !others.isEmpty { lines.append("") }
     for ranking in others.prefix(Self.linesMax) { lines.append(sentence(ranking) + details(ranking)) }
     if others.count > Self.linesMax { lines.append("and \(others.count - Self.linesMax) more") }
-    lines += goalsText
     let warnings = warnings(first)
     if !warnings.isEmpty { lines.append("") }
     return (lines + warnings.map { "! " + $0 }).joined(separator: "\n")
@@ -47,7 +49,7 @@ extension Analysis {
     let chosen =
       requestedRankings.first { $0.load.target != nil && $0.load.target == ask?.number("rate") }
       ?? requestedRankings.first { $0.load == usual?.load } ?? usual
-    return chosen.map(busiest).map { reads(of: $0) ?? $0 }
+    return chosen.map(busiest).map { substitute(for: $0) ?? reads(of: $0) ?? $0 }
   }
 
   /// The upstream's CPU time under each load. Empty without replicas.
@@ -57,7 +59,7 @@ extension Analysis {
   private func busiest(_ ranking: Ranking) -> Ranking {
     let load = ranking.load.without(["beside_list"])
     return rankings.last {
-      $0.figure == ranking.figure && $0.load.without(["beside_list"]) == load && $0.places.count > $0.missing.count
+      $0.figure == ranking.figure && $0.load.without(["beside_list"]) == load && $0.isSustained
     } ?? ranking
   }
 
@@ -71,28 +73,29 @@ extension Analysis {
 
   private func highest(of rankings: [Ranking]) -> Ranking? {
     let open = rankings.filter {
-      $0.figure == percentiles[0] && $0.load.target != nil && $0.places.count > $0.missing.count
+      $0.figure == percentiles[0] && $0.load.target != nil && $0.isSustained
     }
     return open.max { ($0.load.target ?? 0) < ($1.load.target ?? 0) }
   }
 
+  private func title(of ranking: Ranking) -> String { "\(names[ranking.load]), \(ranking.figure.name)" }
+
   /// `40,000 reads/s, median: needletail, 946 µs. Statistically significant.`
   private func sentence(_ ranking: Ranking) -> String {
-    func value(_ place: Ranking.Entry) -> String { ranking.figure.text(place.series.value) }
-    var result = ranking.places.first.map { (hasSeveralConfigurations ? $0.label + ", " : "") + value($0) } ?? "none"
-    if ranking.places.count > 1, ranking.winner == nil {
-      result = "no winner (" + ranking.places.prefix(3).map { $0.label + " " + value($0) }.joined(separator: ", ") + ")"
+    let values = ranking.values.map { (label: $0.label, text: ranking.figure.text($0.value)) }
+    var result = values.first.map { (hasSeveralConfigurations ? $0.label + ", " : "") + $0.text } ?? "none"
+    if values.count > 1, ranking.winner == nil {
+      result = "no winner (" + values.prefix(3).map { $0.label + " " + $0.text }.joined(separator: ", ") + ")"
     }
     let significance = ranking.significanceText
-    return "\(names[ranking.load]), \(ranking.figure.name): \(result)."
-      + (significance.isEmpty ? "" : " " + significance)
+    return "\(title(of: ranking)): \(result)." + (significance.isEmpty ? "" : " " + significance)
   }
 
   private var hasSeveralConfigurations: Bool { configurations.count > 1 }
 
   /// Details of the winner or the only result: ` (median of repetitions 940 µs, max 12 ms, client-bound)`.
   private func details(_ ranking: Ranking) -> String {
-    guard let best = ranking.places.count == 1 ? ranking.places.first : ranking.winner else { return "" }
+    guard let best = ranking.values.count == 1 ? ranking.places.first : ranking.winner else { return "" }
     let maximum = ranking.figure.isLatency ? best.participant.series(.maximum) : nil
     let parts =
       [
@@ -118,17 +121,19 @@ extension Analysis {
 
   /// A row for each configuration, the best first.
   func rows(_ ranking: Ranking) -> [ResultTable.Row] {
-    let (figure, base, places) = (ranking.figure, ranking.baseline, ranking.places + ranking.floors)
+    let (figure, base, places) = (ranking.figure, ranking.baseline, ranking.entries)
     return (places.map(\.label) + ranking.missing.map(\.label)).map { label -> ResultTable.Row in
       let (place, participant) = (places.first { $0.label == label }, participant(ranking.load, label))
       let verdict = place.map(ranking.word) ?? ranking.missing.first { $0.label == label }?.why
+      let series = ranking.shownSeries(label)
       let roundTrips = figure.isLatency ? participant?.roundTrips(place?.series.value) : nil
       return [
         .text("load", names[ranking.load]), .text("metric", figure.key.lowercased()), .text("configuration", label),
-        .number("value", place?.series.value, figure.text), .data("unit", figure.unit),
+        .number("value", series?.value, figure.text), .data("unit", figure.unit),
         ResultTable.Cell(key: "round trips", shown: roundTrips.map(twoDecimals) ?? "", value: nil),
         .number("median_of_repetitions", place?.series.repetitionMedian, figure.text),
-        .number("max", figure == .size ? nil : place?.participant.series(.maximum)?.value, Metric.maximum.text),
+        .number(
+          "max", figure == .size || series == nil ? nil : participant?.series(.maximum)?.value, Metric.maximum.text),
         .text("baseline", base?.label ?? ""), .number("ratio", base == nil ? nil : place?.ratio, times),
       ] + ResultTable.Cell.interval(place?.interval) + [
         .text("verdict", verdict ?? ""), .text("reads", participant?.reads ?? ""),
@@ -137,7 +142,7 @@ extension Analysis {
         .text(
           "note",
           ((participant?.isClientBound == true ? ["client-bound"] : [])
-            + (participant.map { $0.loadCaveats + $0.networkCaveats } ?? [])).joined(
+            + (participant.map { $0.loadCaveats + $0.networkCaveats + $0.sizeCaveats } ?? [])).joined(
               separator: ", ")),
         .data("operation", participant?.lines.first?.operation.sanitized ?? ""),
         .number("machine_pause_share", pauseShare(of: participant?.lines ?? [])) { _ in "" },

@@ -8,6 +8,8 @@ struct Comparison {
     /// The largest relative change that is ignored.
     let threshold: Double
     let alpha: Double
+
+    static let usual = Rules(figures: [.rate, .capacity, .p50, .p99, .cpu], threshold: 0.05, alpha: 0.05)
   }
 
   fileprivate struct Row {
@@ -34,6 +36,7 @@ struct Comparison {
   private let caveats: [String]
   /// Regressions that leave no value to compare.
   private let collapses: [String]
+  private let hasWithheld: Bool
 
   init(old: ResultFile, new: ResultFile, rules: Rules) throws {
     let shared = Set(old.participants.keys).intersection(new.participants.keys)
@@ -64,6 +67,7 @@ struct Comparison {
       Self.rows([$0], names[$0.load], old, new, rules)
     }
     let withheld = shared.flatMap { Self.withheld($0, names[$0.load], old, new, rules) }.sorted()
+    hasWithheld = !withheld.isEmpty
     collapses = shared.flatMap { cell in
       coverage.newFailures(cell, judgesCapacity: rules.figures.contains(.capacity)).map {
         "\(names[cell.load]), \(cell.label.sanitized): worse, \($0)"
@@ -114,16 +118,30 @@ struct Comparison {
   private static func withheld(_ cell: Cell, _ name: String, _ old: ResultFile, _ new: ResultFile, _ rules: Rules)
     -> [String]
   {
-    [("before", old), ("after", new)].flatMap { side, file -> [String] in
-      guard let participant = file.participants[cell] else { return [] }
-      let paused = rules.figures.filter { participant.series($0, allowsGaps: true)?.isPaused == true }
-      let few = participant.lines.count < 3 ? ["not compared: fewer than 3 repetitions; run again with --reps 10"] : []
-      let reasons =
-        few + paused.map { "no verdict on \($0.key): pauses of the machine could explain it" }
-        + (participant.failedSearches > 0
-          ? ["no rate meets the limit" + participant.share(participant.failedSearches)] : [])
-      return reasons.map { "\(name), \(cell.label.sanitized), \(side): \($0)" }
+    let clientBound =
+      rules.figures.contains(.rate) && cell.load["operation"].isEmpty && hidesRate(cell, old, new)
+      ? ["\(name), \(cell.label.sanitized): no verdict on rate: the client was the limit"] : []
+    return clientBound
+      + [("before", old), ("after", new)].flatMap { side, file -> [String] in
+        guard let participant = file.participants[cell] else { return [] }
+        let paused = rules.figures.filter { participant.series($0, allowsGaps: true)?.isPaused == true }
+        let few =
+          participant.lines.count < 3 ? ["not compared: fewer than 3 repetitions; run again with --reps 10"] : []
+        let reasons =
+          few + paused.map { "no verdict on \($0.key): pauses of the machine could explain it" }
+          + (participant.failedSearches > 0
+            ? ["no rate meets the limit" + participant.share(participant.failedSearches)] : [])
+        return reasons.map { "\(name), \(cell.label.sanitized), \(side): \($0)" }
+      }
+  }
+
+  /// A client-bound rate is a lower bound of the server's. It proves a change only if the other rate is lower still, and
+  /// is the server's own.
+  private static func hidesRate(_ cell: Cell, _ old: ResultFile, _ new: ResultFile) -> Bool {
+    let sides = [old, new].compactMap { $0.participants[cell] }.compactMap { side in
+      side.series(.rate, allowsGaps: true).map { (rate: $0.value, isClientBound: side.isClientBound) }
     }
+    return sides.contains { side in side.isClientBound && sides.allSatisfy { side.rate <= $0.rate } }
   }
 
   /// One row for each metric, with the geometric mean over the cells.
@@ -132,7 +150,7 @@ struct Comparison {
   {
     // Skip the rate of a single operation, because it is a fixed share of the whole load's rate.
     rules.figures.filter { $0 != .rate || cells[0].load["operation"].isEmpty }.compactMap { figure in
-      let pairs = cells.map { cell in
+      let pairs = cells.filter { figure != .rate || !hidesRate($0, old, new) }.map { cell in
         [old, new].compactMap { $0.participants[cell]?.series(figure, allowsGaps: true) }.filter {
           $0.values.count > 2 && !$0.isPaused
         }
@@ -185,6 +203,31 @@ struct Comparison {
     return lines
   }
 
+  /// Whether the new binary is slower, as clauses of a sentence.
+  var answer: [String] {
+    if let noVerdictReason { return [Self.noAnswer(noVerdictReason)] }
+    if let collapse = collapses.first { return ["The new version fails where the old one did not (\(collapse))"] }
+    let changed = rows.filter { $0.cell.isSubject && $0.verdict == .sure }
+    if let worst = changed.first, worst.isWorse {
+      let count = changed.count(where: \.isWorse)
+      return ["The new version is significantly slower: \(worst.change)"]
+        + (count > 1 ? ["that is the largest of \(count) regressions"] : [])
+    }
+    let unsure = rows.first { $0.verdict == .noisy && $0.loss > 1 }
+    let best = changed.min { $0.loss < $1.loss }
+    let detectable = Self.factor(rows.map(\.detectable).max() ?? 1)
+    return [
+      best.map { "The new version is significantly faster: \($0.change)" }
+        ?? "The new version is not significantly slower",
+      unsure.map { "\($0.change), which is not significant" }
+        ?? (best == nil ? "a change of \(detectable) would have been significant" : "nothing is significantly slower"),
+    ] + (hasWithheld ? ["some metrics have no verdict"] : [])
+  }
+
+  static func noAnswer(_ reason: String) -> String {
+    "There is no verdict on whether the new version is slower (\(reason.sanitized))"
+  }
+
   fileprivate static func factor(_ value: Double) -> String {
     value >= 100 ? "more than 100×" : JSONLine.figure((value * 100).rounded() / 100) + "×"
   }
@@ -197,6 +240,12 @@ extension Comparison.Row {
   fileprivate var rank: Int { isWorse ? 0 : verdict == .sure ? 1 : verdict == .noisy ? 2 : 3 }
 
   private var word: String { (verdict != .sure ? "" : loss > 1 ? "worse, " : "better, ") + verdict.rawValue }
+
+  /// `the throughput of c for get went from 2 M/s to 1.6 M/s (0.8×)`
+  fileprivate var change: String {
+    "the \(figure.menuName) of \(cell.label.sanitized) for \(name) went from \(figure.text(old.value)) to "
+      + "\(figure.text(new.value)) (\(Comparison.factor(difference.ratio)))"
+  }
 
   fileprivate var text: String {
     let range = difference.interval()

@@ -16,7 +16,8 @@ struct BarChartSVG {
 
   init(_ analysis: Analysis) throws {
     guard let first = analysis.first else { throw BenchError("the results contain no throughput or latency to show") }
-    let rates = analysis.rankings.filter { $0.figure.isRate && !($0.load == first.load && first.figure.isRate) }
+    let rates = analysis.rankings.filter(\.figure.isRate).map { analysis.substitute(for: $0) ?? $0 }
+      .filter { !$0.isSame(as: first) }
     let operations = analysis.rankings.filter {
       $0.figure == first.figure && $0.load.whole == first.load.whole && $0.load != first.load
         && !$0.load["operation"].isEmpty
@@ -30,7 +31,7 @@ struct BarChartSVG {
   }
 
   /// A character is about 7 pixels wide.
-  private var labelWidth: Int { max(135, 20 + 7 * (rankings.flatMap(\.places).map(\.label.count).max() ?? 0)) }
+  private var labelWidth: Int { max(135, 20 + 7 * (rankings.flatMap(\.values).map(\.label.count).max() ?? 0)) }
   private var panelWidth: Int { max(labelWidth + 335, 24 + 7 * analysis.title.count) }
 
   /// The heading, in lines that fit the picture.
@@ -63,7 +64,7 @@ struct BarChartSVG {
 
   /// Bars start at zero, and each panel has its own scale.
   private func panel(_ ranking: Ranking) -> String {
-    let places = ranking.floors + ranking.places
+    let places = ranking.entries
     let longest = places.map(\.series.value).max() ?? 1
     let direction =
       ranking.figure.isRate ? "\(ranking.figure.key), longer is better" : "\(ranking.figure.key), shorter is better"
@@ -82,7 +83,10 @@ struct BarChartSVG {
         participant.isFloor ? "limit" : participant.lines.contains(where: \.isNeedletailSystem) ? "ours" : "other",
         ([ranking.figure.text(place.series.value)] + participant.caveats).joined(separator: ", "))
     }
-    for missing in ranking.missing { row(missing.label, width: 0, "other", missing.why) }
+    for missing in ranking.missing {
+      let rate = missing.series.map { "\(ranking.figure.text($0.value)), client-bound" }
+      row(missing.label, width: 0, "other", rate ?? missing.why)
+    }
     return lines.joined(separator: "\n")
   }
 }

@@ -62,6 +62,33 @@ struct ChartData: Encodable {
     let points: [Point]
   }
 
+  /// One test at several memory limits.
+  struct Memory: Encodable {
+    struct Point: Encodable {
+      let configuration: Int
+      /// The index in `steps`.
+      let step: Int
+      /// The value and its range over the repetitions. Nil for a saturated server.
+      let values: [Double]?
+      /// Whether the server was saturated, or the client limited the rate.
+      let isOpen: Bool
+    }
+
+    struct Line: Encodable {
+      let name: String
+      let points: [Point]
+    }
+
+    let title: String
+    let unit: String
+    let steps: [String]
+    let isRate: Bool
+    /// The latency of a goal.
+    let limit: Double?
+    let lines: [Line]
+  }
+
+  let memories: [Memory]
   let timelines: [Timeline]
   let percentiles: [Percentiles]
   let points: [Point]
@@ -97,6 +124,23 @@ struct ChartData: Encodable {
       return Search(load: i, kind: kind, figure: limit.figure.key, limit: limit.nanoseconds)
     }
     sweeps = Self.sweeps(analysis, looks)
+    memories = analysis.memorySweeps.map { Self.memory($0, analysis, looks) }
+  }
+
+  private static func memory(_ sweep: MemorySweep, _ analysis: Analysis, _ looks: SeriesStyles) -> Memory {
+    let lines = sweep.lines.map { line in
+      let points = line.points.enumerated().compactMap { step, point -> Memory.Point? in
+        guard let point, point.series != nil || point.participant.fellBehind else { return nil }
+        return Memory.Point(
+          configuration: looks.index(point.participant.label), step: step,
+          values: point.series.map { [$0.value, $0.range.lowerBound, $0.range.upperBound].map(rounded) },
+          isOpen: point.series == nil || point.isClientBound)
+      }
+      return Memory.Line(name: line.name, points: points)
+    }
+    return Memory(
+      title: analysis.title(of: sweep), unit: sweep.isByShare ? "memory, as a share of the data" : "memory limit",
+      steps: sweep.stepNames, isRate: sweep.figure.isRate, limit: sweep.goal?.nanoseconds, lines: lines)
   }
 
   private static func sweeps(_ analysis: Analysis, _ looks: SeriesStyles) -> [Sweep] {

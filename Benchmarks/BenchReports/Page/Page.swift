@@ -37,12 +37,12 @@ struct Page {
     (self.analysis, self.looks, self.first) = (analysis, looks, first)
     let table = TableMarkup(analysis, looks)
     let loads = Dictionary(uniqueKeysWithValues: analysis.resultsByLoad.enumerated().map { ($1.load, $0) })
-    let markup = RankingMarkup(analysis: analysis, looks: looks)
+    let markup = RankingMarkup(analysis: analysis, looks: looks, first: first)
     content = Content(
       configurations: looks.order,
       loads: analysis.resultsByLoad.map { Menu(name: analysis.names[$0.load], group: $0.load["suite"].sanitized) },
       figures: Dictionary(uniqueKeysWithValues: analysis.figures.map { ($0.key, $0.menuName) }),
-      first: analysis.rankings.firstIndex { $0.load == first.load && $0.figure == first.figure } ?? 0,
+      first: analysis.rankings.firstIndex { $0.isSame(as: first) } ?? 0,
       answers: analysis.rankings.map {
         RankingView(load: loads[$0.load] ?? 0, figure: $0.figure.key, html: markup.text($0))
       },
@@ -104,7 +104,7 @@ struct Page {
     \(opening)
     <p class="ask"><label>Load <select id="load" class="live"></select><b class="still">\(analysis.names[first.load].markup)</b></label>
     <label>Metric <select id="figure" class="live"></select><b class="still">\(first.figure.menuName)</b></label></p>
-    <div class="first" id="first" aria-live="polite">\(RankingMarkup(analysis: analysis, looks: looks).text(first))</div></section>
+    <div class="first" id="first" aria-live="polite">\(content.answers[content.first].html)</div></section>
     \(engine)\(sweep)\(charts)\(timeline)\(matrix)
     <section class="fig" aria-labelledby="h-w"><h2 id="h-w">Environment and method</h2><dl>\(EnvironmentMarkup(analysis: analysis).text)</dl></section>
     <section class="fig" aria-labelledby="h-t"><h2 id="h-t">All results</h2>
@@ -116,14 +116,17 @@ struct Page {
     """
   }
 
-  /// Ends inside the section of the ranking. Goals and round trips come before it, because they answer the question.
+  /// Ends inside the section of the ranking. Goals, memory limits and round trips come before it, because they answer
+  /// the question.
   private var opening: String {
     let title = """
       <h1 id="q">\(question.markup)</h1>
+      <p class="lead" id="lead">\(analysis.answer.markup)</p>
       <p class="sub" id="conditions">\(analysis.conditions.markup)</p>
       """
     let answers =
-      GoalMarkup(analysis: analysis, looks: looks).text + RoundTripMarkup(analysis: analysis, looks: looks).text
+      GoalMarkup(analysis: analysis, looks: looks).text + MemoryMarkup(analysis: analysis, looks: looks).text
+      + RoundTripMarkup(analysis: analysis, looks: looks).text
     if answers.isEmpty { return "<section id=\"answer\" aria-labelledby=\"q\">" + title }
     return "<div id=\"answer\">\(title)\(answers)</div>\n"
       + "<section class=\"fig\" aria-labelledby=\"h-k\"><h2 id=\"h-k\">Ranking</h2>"

@@ -4,19 +4,22 @@ import BenchDrivers
 struct RankingMarkup {
   let analysis: Analysis
   let looks: SeriesStyles
+  /// The main ranking has no headline, because the answer stands above it.
+  let first: Ranking
 
   func text(_ ranking: Ranking) -> String {
     let warnings = analysis.warnings(ranking)
     let list = warnings.map { "<li>\($0.markup)</li>" }.joined()
     let significanceText =
       ranking.significanceText.isEmpty ? "" : "<span class=\"sure\">\(ranking.significanceText)</span> "
-    let only = ranking.places.first ?? (ranking.missing.isEmpty ? ranking.floors.first : nil)
+    let only = ranking.values.first?.value ?? (ranking.missing.isEmpty ? ranking.floors.first?.series.value : nil)
     let headline =
-      ranking.places.count > 1
+      ranking.values.count > 1
       ? ranking.winner?.label ?? "No winner"
-      : only.map { ranking.figure.text($0.series.value) } ?? (ranking.load.isSearch ? "None" : "Saturated")
+      : only.map(ranking.figure.text) ?? (ranking.load.isSearch ? "None" : "Saturated")
+    let win = "<p class=\"win\(headline.count > 40 ? " long" : "")\">\(headline.markup)</p>"
     return """
-      <div><p class="win\(headline.count > 40 ? " long" : "")">\(headline.markup)</p>
+      <div>\(ranking.isSame(as: first) ? "" : win)
       <p class="say">\(significanceText)\(summary(ranking).markup)</p>\(list.isEmpty ? "" : "<ul class=\"warn\">\(list)</ul>")</div>
       <div>\(table(ranking))</div>
       """
@@ -25,7 +28,7 @@ struct RankingMarkup {
   /// `The median latency is 946 µs. The runner-up, redis, has 2.5 ms.`
   private func summary(_ ranking: Ranking) -> String {
     let (figure, load) = (ranking.figure, ranking.load)
-    let values = ranking.places.map { figure.text($0.series.value) }
+    let values = ranking.values.map { figure.text($0.value) }
     guard let value = values.first else {
       guard ranking.floors.isEmpty else { return "Only the floor has a result." }
       return load.isSearch ? "No rate meets the limit." : "All configurations are saturated at this rate."
@@ -43,19 +46,25 @@ struct RankingMarkup {
       case .replicaCPU: "The replicas use \(value) of CPU time per request."
       }
     if values.count < 2 { return fact }
-    guard ranking.winner != nil else { return "The two leading results are \(value) and \(values[1])." }
-    return fact + " The runner-up, \(ranking.places[1].label), has \(values[1])."
+    if !ranking.clientBound.isEmpty {
+      return "A client-bound server may be faster than its rate shows."
+        + (analysis.substitute(for: ranking) == nil ? "" : " Compare the server CPU time instead.")
+    }
+    guard let winner = ranking.winner else { return "The two leading results are \(value) and \(values[1])." }
+    // Without a headline, nothing else names the winner.
+    return (ranking.isSame(as: first) ? "The winner is \(winner.label). " : "") + fact
+      + " The runner-up, \(ranking.places[1].label), has \(values[1])."
   }
 
   private func table(_ ranking: Ranking) -> String {
     let figure = ranking.figure
-    let places = ranking.places + ranking.floors
+    let places = ranking.entries
     let ranges = places.map(\.series.range)
     let axis = Axis(ranges.flatMap { [$0.lowerBound, $0.upperBound] })
     let isRange = ranking.repetitions < 5
     let head = """
       <caption>\(analysis.names[ranking.load].markup), \(figure.name)</caption><thead><tr><th scope="col">Configuration</th>
-      <th class="strip" aria-hidden="true">\(axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
+      <th class="strip" aria-hidden="true">\(places.isEmpty ? "" : axis.labels(figure.text))</th><th scope="col" class="n">\(figure.heading)</th>
       <th scope="col" class="n">vs baseline <small class="hs">[\(isRange ? "range" : "95 %")]</small></th><th scope="col" class="n vd">Verdict</th></tr></thead>
       """
     let rows = places.enumerated().map { i, place in
@@ -69,15 +78,19 @@ struct RankingMarkup {
       return """
         <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(place.participant.notesMarkup)</th>
         <td class="strip">\(axis.strip(place.series.value, ranges[i], looks.mark(place.label)))</td>
-        <td class="n"><b>\(figure.text(place.series.value))</b>\(trips ?? "")\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(times(place.ratio))\(range)</td>
+        <td class="n"><b>\(figure.text(place.series.value))</b>\(trips ?? "")\(place.series.medianMarkup(figure))\(maximum ?? "")</td><td class="n">\(ranking.baseline == nil ? "" : times(place.ratio) + range)</td>
         <td class="n vd">\(ranking.word(place))</td></tr>
         """
     }
     let missing = ranking.missing.map { entry in
-      """
-      <tr class="\(looks.classes(entry.label))"><th scope="row">\(looks.name(entry.label))\(analysis.participant(ranking.load, entry.label)?.notesMarkup ?? "")</th><td class="strip"></td>
-      <td class="n" colspan="3"><small>\(entry.why.markup)</small></td></tr>
-      """
+      let why = entry.why.markup
+      let cells = entry.series.map {
+        "<td class=\"n\">\(figure.text($0.value))</td><td class=\"n\"></td><td class=\"n vd\">\(why)</td>"
+      }
+      return """
+        <tr class="\(looks.classes(entry.label))"><th scope="row">\(looks.name(entry.label))\(analysis.participant(ranking.load, entry.label)?.notesMarkup ?? "")</th><td class="strip"></td>
+        \(cells ?? "<td class=\"n\" colspan=\"3\"><small>\(why)</small></td>")</tr>
+        """
     }
     return "<table class=\"rank\">\(head)<tbody>\((rows + missing).joined())</tbody></table>"
   }

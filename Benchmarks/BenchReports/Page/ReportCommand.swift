@@ -12,7 +12,8 @@ package struct ReportCommand: ParsableCommand {
 
       Ratios and verdicts refer to the baseline, which is the first configuration. A difference is marked 'sure' if \
       it exceeds 5% and is statistically significant (p < 0.05) after correction for all comparisons in its table. \
-      Only such a difference has a winner. Use 10 repetitions to detect small differences.
+      Only such a difference has a winner. Use 10 repetitions to detect small differences. A client-bound result gets \
+      no rank by rate; the server's CPU time per request then decides.
 
       Percentiles are computed over all repetitions. They cover every request, except that an engine's warm gets are \
       sampled. A percentile is omitted if fewer than ten requests were slower, or if the server was saturated. It \
@@ -44,18 +45,18 @@ package struct ReportCommand: ParsableCommand {
       try Metric.list($0, "--percentiles", "numbers from 1 to 99.9999", allowing: \.isLatency)
     }
     var read = try Results(paths: results, operation: operation)
-    if format?.isForScripts == true { read.keepLabels() }
-    let analysis = Analysis(read, percentiles: figures ?? [])
-    if let out { try write(Page(analysis).text, to: out, flag: "--out") }
-    if let svg { try write(BarChartSVG(analysis).text, to: svg, flag: "--svg") }
-    guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
-    if format == .text {
-      let text = analysis.terminal
-      print(text.isEmpty ? "the results contain no throughput or latency to compare" : text)
-    } else {
-      ResultTable(rows: analysis.allRows).write(
-        format, heading: analysis.heading, notes: analysis.warnings)
+    if out != nil || svg != nil {
+      let analysis = Analysis(read, percentiles: figures ?? [])
+      if let out { try write(Page(analysis).text, to: out, flag: "--out") }
+      if let svg { try write(BarChartSVG(analysis).text, to: svg, flag: "--svg") }
     }
+    guard let format = format ?? (out == nil && svg == nil ? .text : nil) else { return }
+    if format.isForScripts { read.keepLabels() }
+    let analysis = Analysis(read, percentiles: figures ?? [])
+    if format == .text { return print(analysis.terminal) }
+    let opening = format == .markdown ? [ResultTable.markdown(analysis.answer), ""] + analysis.memoryMarkdown : []
+    ResultTable(rows: analysis.allRows).write(
+      format, heading: analysis.heading, opening: opening, notes: analysis.warnings)
   }
 
   private func write(_ text: String, to out: String, flag: String) throws {

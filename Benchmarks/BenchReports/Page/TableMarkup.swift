@@ -104,7 +104,8 @@ struct TableMarkup {
       let compared = reference.flatMap { ranking?.entries(relativeTo: $0) } ?? []
       return results.participants.map { participant -> Ratio in
         guard let ranking, let entry = compared.first(where: { $0.label == participant.label }) else {
-          return Ratio(verdict: participant.fellBehind ? "saturated" : "")
+          let unranked = ranking?.missing.first { $0.label == participant.label && $0.series != nil }
+          return Ratio(verdict: participant.fellBehind ? "saturated" : unranked?.why ?? "")
         }
         return Ratio(
           ratio: rounded(entry.ratio), text: times(entry.ratio), range: entry.interval.map(span) ?? "",

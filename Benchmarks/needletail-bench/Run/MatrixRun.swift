@@ -94,12 +94,15 @@ struct MatrixRun {
     return { "To resume, run: \(text)" }
   }
 
-  /// Only `matrix` also writes the page, because that replaces an existing file.
+  /// Only `matrix` also writes the page, because that replaces an existing file. The answer is the last line, so that
+  /// it stays in view, and a script can find it.
   private func summarize(_ output: Output) throws {
-    guard output.hasResults else { return }
+    guard output.hasResults else { return output.progress("Nothing was measured.") }
     let analysis = Analysis(try output.path.map { try Results(paths: [$0]) } ?? Results(text: output.copy))
-    output.progress("\n" + analysis.summary(withRankings: isMatrix))
+    let summary = analysis.summary(withRankings: isMatrix)
+    if !summary.isEmpty { output.progress("\n" + summary) }
     if isMatrix, let path = output.path { output.progress(Self.writePage(of: path)) }
+    output.progress("\n" + analysis.answer)
   }
 
   /// Runs `report` in a child process, so that a failure there cannot fail the run or lose its results.

@@ -163,6 +163,25 @@ function loads() {
     + bound.map(value => `<text class="halo" x="${f.left + 5}" y="${y(value) - 6}">limit, ${duration(value)}</text>`).join('') + beside + names(labels.filter(label => !label.isBeside), f, bottom))
 }
 
+// Lines over evenly spaced steps. A point's `values` are its value and its range. Without them, it is at the top.
+function stepChart(figure, { label, lines, steps, unit, limit, format = duration }) {
+  lines = lines.filter(line => line.points.length)
+  const values = lines.flatMap(line => line.points.filter(point => point.values).map(point => point.values[0])), bound = limit ? [limit] : []
+  if (!values.length) return
+  const f = frame(figure, lines.map(line => line.name)), bottom = f.height - 44
+  const low = Math.min(...bound, ...values) * .6, high = Math.max(...bound, ...values) * 1.8, level = logarithmic(low, high, bottom, f.top)
+  const x = step => f.left + (step + .5) / steps.length * (f.right - f.left), y = value => Math.max(f.top, Math.min(bottom, level(value)))
+  const at = point => [x(point.step), point.values ? y(point.values[0]) : f.top], look = line => line.points[0].configuration
+  const range = (point, i) => point.values ? `<path class="range ${colour(i)}" d="M${x(point.step)} ${y(point.values[1])}V${y(point.values[2])}"/>` : ''
+  const every = Math.ceil(steps.length * (6 + 7.6 * Math.max(...steps.map(name => name.length))) / (f.right - f.left))
+  figure.innerHTML = svg(f, label, axes(f, bottom, y, ticks(low, high), x, steps.map((name, i) => [i, escaped(name)]).filter(([i]) => i % every === 0), escaped(unit), format)
+    + bound.map(value => `<path class="limit" d="M${f.left} ${y(value)}H${f.right}"/>`).join('')
+    + lines.map(line => `<path class="line ${colour(look(line))}" d="${path(line.points.filter(point => point.values).map(at))}"/>`
+      + line.points.map(point => range(point, look(line)) + mark(look(line), ...at(point), point.isOpen)).join('')).join('')
+    + bound.map(value => `<text class="halo" x="${f.left + 5}" y="${y(value) - 6}">goal, ${duration(value)}</text>`).join('')
+    + names(lines.map(line => ({ y: at(line.points.at(-1))[1], name: line.name, i: look(line) })), f, bottom))
+}
+
 // One chart for each background load whose rate varies. The rates are evenly spaced, because one of them may be 0.
 function sweeps() {
   const section = $('sweep')?.querySelector('div')
@@ -172,22 +191,25 @@ function sweeps() {
   for (const sweep of own.length ? own : data.charts.sweeps.slice(0, 1)) {
     section.insertAdjacentHTML('beforeend', '<p class="sub"></p><figure></figure>')
     const figure = section.lastChild, points = sweep.points.filter(point => isShown(point.configuration))
-    const by = points.some(point => point.latencies[state.figure]) ? state.figure : 'p50', known = points.filter(point => point.latencies[by])
+    const by = points.some(point => point.latencies[state.figure]) ? state.figure : 'p50'
     const label = figure.previousSibling.textContent = `${sweep.name}. ${latencyName(by)} as the background load grows; bars are ranges. At an open mark, a load missed its rate.`
-    if (!known.length) continue
-    const shown = [...new Set(points.map(point => point.configuration))], rates = [...new Set(sweep.points.map(point => point.rate))].sort((a, b) => a - b)
-    const f = frame(figure, shown.map(i => data.configurations[i])), bottom = f.height - 44, values = known.map(point => point.latencies[by][0])
-    const low = Math.min(...values) * .6, high = Math.max(...values) * 1.8, level = logarithmic(low, high, bottom, f.top)
-    const x = rate => f.left + (rates.indexOf(rate) + .5) / rates.length * (f.right - f.left), y = value => Math.max(f.top, Math.min(bottom, level(value)))
-    const at = point => [x(point.rate), point.latencies[by] ? y(point.latencies[by][0]) : f.top]
-    const lines = shown.map(i => points.filter(point => point.configuration === i && (point.latencies[by] || point.fellBehind)).sort((a, b) => a.rate - b.rate)).filter(line => line.length)
-    const range = point => point.latencies[by] ? `<path class="range ${colour(point.configuration)}" d="M${x(point.rate)} ${y(point.latencies[by][1])}V${y(point.latencies[by][2])}"/>` : ''
-    const every = Math.ceil(rates.length * 48 / (f.right - f.left))
-    figure.innerHTML = svg(f, label, axes(f, bottom, y, ticks(low, high), x, rates.filter((_, i) => i % every === 0).map(rate => [rate, amount(rate)]), escaped(sweep.unit))
-      + lines.map(line => `<path class="line ${colour(line[0].configuration)}" d="${path(line.filter(point => point.latencies[by]).map(at))}"/>`
-        + line.map(point => range(point) + mark(point.configuration, ...at(point), point.fellBehind)).join('')).join('')
-      + names(lines.map(line => ({ y: at(line.at(-1))[1], name: data.configurations[line[0].configuration], i: line[0].configuration })), f, bottom))
+    const rates = [...new Set(sweep.points.map(point => point.rate))].sort((a, b) => a - b)
+    const lines = [...new Set(points.map(point => point.configuration))].map(i => ({
+      name: data.configurations[i],
+      points: points.filter(point => point.configuration === i && (point.latencies[by] || point.fellBehind)).sort((a, b) => a.rate - b.rate)
+        .map(point => ({ configuration: i, step: rates.indexOf(point.rate), values: point.latencies[by], isOpen: point.fellBehind })),
+    }))
+    stepChart(figure, { label, lines, steps: rates.map(amount), unit: sweep.unit })
   }
+}
+
+// One chart for each test that was measured at several memory limits.
+function memories() {
+  document.querySelectorAll('#memory figure').forEach((figure, i) => {
+    const chart = data.charts.memories[i], lines = chart.lines.map(line => ({ ...line, points: line.points.filter(point => isShown(point.configuration)) }))
+    figure.innerHTML = ''
+    stepChart(figure, { ...chart, label: chart.title, lines, format: chart.isRate ? value => amount(value) + '/s' : duration })
+  })
 }
 
 // Each operation and resource has a panel. An interval is [start, requests, errors, p50, p99, max, disk bytes, RSS].
@@ -325,7 +347,7 @@ function draw() {
   $('hidden').textContent = [...hidden].map(i => `.r${i}{display:none!important}`).join('')
   for (const box of $('show').querySelectorAll('input')) box.checked = isShown(+box.value)
   $('find').value = state.find
-  answer(); sweeps(); percentiles(); loads(); timeline(); matrix(); table()
+  answer(); memories(); sweeps(); percentiles(); loads(); timeline(); matrix(); table()
 }
 function menus() {
   const groups = [...new Set(data.loads.map(load => load.group))]
@@ -346,4 +368,4 @@ document.documentElement.classList.remove('plain')
 read(); menus(); prepareTable(); draw()
 addEventListener('hashchange', () => { read(); draw() })
 let width = innerWidth
-addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; sweeps(); percentiles(); loads(); timeline() } })
+addEventListener('resize', () => { if (innerWidth !== width) { width = innerWidth; memories(); sweeps(); percentiles(); loads(); timeline() } })
