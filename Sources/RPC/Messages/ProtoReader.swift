@@ -4,6 +4,7 @@
 // out-of-bounds read or a trap. Bytes fields are returned in place, without a copy or an allocation.
 
 /// An error in a message's encoding.
+@usableFromInline
 package enum ProtoError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The message ends inside a field.
   case truncated
@@ -38,6 +39,7 @@ package enum ProtoError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 /// How a field's bytes are laid out.
+@usableFromInline
 package enum ProtoWireType: UInt8 {
   case varint = 0
   case fixed64 = 1
@@ -48,9 +50,10 @@ package enum ProtoWireType: UInt8 {
 }
 
 /// A field's number (1…2^29 - 1) and wire type.
+@usableFromInline
 package struct ProtoTag {
-  package let field: Int
-  package let wireType: ProtoWireType
+  @usableFromInline package let field: Int
+  @usableFromInline package let wireType: ProtoWireType
 
   @inlinable @inline(__always)
   init(field: Int, wireType: ProtoWireType) {
@@ -61,6 +64,7 @@ package struct ProtoTag {
 
 /// A cursor over one message. A trivial struct: it borrows the bytes, which must outlive it.
 /// Invariant: `cursor` ≤ `end`, and [cursor, end) is readable.
+@usableFromInline
 package struct ProtoReader {
   @usableFromInline var cursor: UnsafeRawPointer
   @usableFromInline let end: UnsafeRawPointer
