@@ -252,10 +252,9 @@ let package = Package(
       name: "BenchDrivers",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
-        "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailBytes", "NeedletailC", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
         "NeedletailMessages", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailCommit", "NeedletailTLS",
-        "NeedletailThreads",
-        "NeedletailTransport",
+        "NeedletailThreads", "NeedletailTransport",
         external("Histogram", "hdrhistogram-swift"),
       ],
       path: "Benchmarks/BenchDrivers",

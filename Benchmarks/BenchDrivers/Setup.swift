@@ -1,9 +1,9 @@
 /// A configuration: an engine or a server, optionally with its own options and label.
 package struct Setup<Base: RawRepresentable<String>> {
   package private(set) var label: String
-  package let base: Base
+  package var base: Base
   package let words: [String]
-  /// The binary to start instead of the default one.
+  /// The binary to start, or the library to load, instead of the default one.
   package var program: String?
   /// A command that launches the binary, such as `nice -n 5`.
   package var wrapper: [String] = []

@@ -7,7 +7,7 @@ struct RewrittenArguments {
   private static let lists: [String: Set<String>] = [
     "matrix": settings.union(["only"]), "server": settings.union(["servers", "loads"]),
     "ycsb": settings.union(["workloads", "engines", "servers"]),
-    "engine": ["shape", "key-size", "value-size", "cache", "memory", "threads", "processes", "tests", "engines"],
+    "engine": ["n", "shape", "key-size", "value-size", "cache", "memory", "threads", "processes", "tests", "engines"],
     "mvcc": ["tests"], "watch": ["watchers", "layouts"], "report": ["percentiles"], "compare": ["metrics"],
   ]
   private static let settings = Set(Setup<ServerName>.axisNames).union([
@@ -18,7 +18,7 @@ struct RewrittenArguments {
   private static let repeatable = ["with", "filter", "target"]
 
   /// These name what is measured, so a user who gives two expects results for both.
-  private static let subjects = ["prefix", "data-file", "workload-file", "against", "within"]
+  private static let subjects = ["prefix", "data-file", "requests", "workload-file", "against", "within"]
 
   private struct Option {
     let name: String

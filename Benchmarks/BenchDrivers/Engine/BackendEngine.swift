@@ -52,6 +52,8 @@ final class BackendEngine: Engine {
 
   func settle() {}
 
+  var usedBytes: Int? { Int(database.statistics.liveBytes) }
+
   func makeReader() throws -> BackendReader { BackendReader(try database.reader(), options) }
 
   func close() { database.close() }

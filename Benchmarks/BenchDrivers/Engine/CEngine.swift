@@ -1,83 +1,34 @@
-// The driver for Needletail's engine through libneedletail, as a C program calls it.
+// The drivers for Needletail's engine through its C API, with a plain tree and with a compressed one.
 import CNeedletailAPI
-import Glibc
 
-/// The library's functions. Like a call through a C program's procedure linkage table, each call is indirect.
-struct CFunctions: @unchecked Sendable {
-  typealias Handle = OpaquePointer?
-  typealias Out = UnsafeMutablePointer<OpaquePointer?>
-  typealias Bytes = UnsafeMutablePointer<nt_bytes>
+class CEngine: Engine {
+  /// Starts the option that names a shared library to use instead of this binary's code.
+  static let libraryOption = "library="
 
-  /// Set once, by `EngineLibrary.needletail`.
-  nonisolated(unsafe) static var loaded: CFunctions?
-
-  let lastError: @convention(c) () -> UnsafePointer<CChar>
-  let version: @convention(c) () -> UInt32
-  let open: @convention(c) (UnsafePointer<CChar>, UnsafePointer<nt_options>?, Out) -> Int32
-  let sync: @convention(c) (Handle) -> Int32
-  let close: @convention(c) (Handle) -> Int32
-  let begin: @convention(c) (Handle, UInt32, Out) -> Int32
-  let commit: @convention(c) (Handle) -> Int32
-  let abort: @convention(c) (Handle) -> Void
-  let get: @convention(c) (Handle, Handle, nt_bytes, Bytes) -> Int32
-  let getMany: @convention(c) (Handle, Handle, Int, Bytes, Bytes) -> Int32
-  let put: @convention(c) (Handle, Handle, nt_bytes, nt_bytes, UInt32) -> Int32
-  let delete: @convention(c) (Handle, Handle, nt_bytes) -> Int32
-  let cursorOpen: @convention(c) (Handle, Handle, Out) -> Int32
-  let cursorGet: @convention(c) (Handle, Int32, Bytes, Bytes) -> Int32
-  let cursorClose: @convention(c) (Handle) -> Void
-  /// Nil in an older library.
-  let cursorExpect: (@convention(c) (Handle, Int) -> Int32)?
-
-  /// Returns the name of the first missing function, or nil.
-  static func bind(_ library: UnsafeMutableRawPointer) -> UnsafePointer<CChar>? {
-    var missing: UnsafePointer<CChar>?
-    func find<Function>(_ name: StaticString) -> Function {
-      let name = UnsafeRawPointer(name.utf8Start).assumingMemoryBound(to: CChar.self)
-      let address = dlsym(library, name)
-      if address == nil, missing == nil { missing = name }
-      return unsafeBitCast(address ?? library, to: Function.self)
-    }
-    let functions = CFunctions(
-      lastError: find("nt_last_error"), version: find("nt_abi_version"), open: find("nt_open"), sync: find("nt_sync"),
-      close: find("nt_close"),
-      begin: find("nt_begin"), commit: find("nt_commit"), abort: find("nt_abort"), get: find("nt_get"),
-      getMany: find("nt_get_many"), put: find("nt_put"), delete: find("nt_delete"), cursorOpen: find("nt_cursor_open"),
-      cursorGet: find("nt_cursor_get"), cursorClose: find("nt_cursor_close"),
-      cursorExpect: dlsym(library, "nt_cursor_expect") == nil ? nil : .some(find("nt_cursor_expect")))
-    if missing == nil { loaded = functions }
-    return missing
-  }
-
-  @inline(__always) func check(_ code: Int32) throws {
-    if code != NT_OK { throw BenchError("c: \(String(cString: lastError()))") }
-  }
-
-  /// False for NT_NOT_FOUND.
-  @inline(__always) func finds(_ code: Int32) throws -> Bool {
-    if code == NT_NOT_FOUND { return false }
-    try check(code)
-    return true
-  }
-}
-
-final class CEngine: Engine {
-  static var configuration: String {
+  class var configuration: String {
     "libneedletail; NT_NO_SYNC for batches that need not be durable; bulk is NT_APPEND; multiget is nt_get_many"
   }
+  class var isCompressed: Bool { false }
 
   private let c: CFunctions
   private var database: OpaquePointer?
+  /// Nil for the default tree.
+  private var tree: OpaquePointer?
 
-  init(directory: String, count: UInt64, options: [String]) throws {
-    try EngineLibrary.needletail.require()
-    guard let functions = CFunctions.loaded else { throw BenchError("c: the library is not loaded") }
-    if let word = options.first { throw BenchError("c: unknown option '\(word)'; this engine has none") }
-    c = functions
-    // Like its peers, the engine syncs only where a test says so. An older library does that without the flag.
-    let flags = NT_CREATE | (functions.version() >= 8 ? NT_MANUAL_SYNC : 0)
+  required init(directory: String, count: UInt64, options: [String]) throws {
+    if let word = options.first(where: { !$0.hasPrefix(Self.libraryOption) }) {
+      throw BenchError("unknown option '\(word)': the engines c and compressed have none")
+    }
+    c = try CFunctions(library: options.last.map { String($0.dropFirst(Self.libraryOption.count)) })
+    // Like its peers, the engine syncs only where a test says so.
+    let flags = NT_CREATE | (c.isVersion8OrLater ? NT_MANUAL_SYNC : 0)
     var settings = nt_options(size: UInt32(MemoryLayout<nt_options>.size), flags: UInt32(flags), max_bytes: 0)
-    try functions.check(functions.open(directory + "/tree", &settings, &database))
+    try c.check(c.open(directory + "/tree", &settings, &database))
+    guard Self.isCompressed else { return }
+    var transaction: OpaquePointer?
+    try c.check(c.begin(database, UInt32(NT_WRITE | NT_NO_SYNC), &transaction))
+    try c.check(c.treeOpen(transaction, "records", UInt32(NT_CREATE | NT_COMPRESSED), &tree))
+    try c.check(c.commit(transaction))
   }
 
   private func write(_ records: RecordBlock, beginFlags: Int, putFlags: Int) throws {
@@ -87,9 +38,9 @@ final class CEngine: Engine {
       for i in 0..<records.count {
         let key = nt_bytes(records.key(i))
         let value = nt_bytes(records.value(i))
-        try c.check(c.put(transaction, nil, key, value, UInt32(putFlags)))
+        try c.check(c.put(transaction, tree, key, value, UInt32(putFlags)))
       }
-      for i in records.deletions { try c.check(c.delete(transaction, nil, nt_bytes(records.key(i)))) }
+      for i in records.deletions { try c.check(c.delete(transaction, tree, nt_bytes(records.key(i)))) }
     } catch {
       c.abort(transaction)
       throw error
@@ -109,14 +60,29 @@ final class CEngine: Engine {
 
   func settle() {}
 
-  func makeReader() -> CReader { CReader(c: c, database: database) }
+  var usedBytes: Int? {
+    get throws {
+      var info = nt_db_info()
+      info.size = UInt32(MemoryLayout<nt_db_info>.size)
+      try c.check(c.info(database, &info))
+      return Int(info.live_bytes)
+    }
+  }
+
+  func makeReader() -> CReader { CReader(c: c, database: database, tree: tree) }
 
   func close() { _ = c.close(database.take()) }
+}
+
+final class CompressedEngine: CEngine {
+  override class var configuration: String { super.configuration + "; NT_COMPRESSED" }
+  override class var isCompressed: Bool { true }
 }
 
 struct CReader: EngineReader, EngineTransaction {
   fileprivate let c: CFunctions
   fileprivate let database: OpaquePointer?
+  fileprivate let tree: OpaquePointer?
   fileprivate var handle: OpaquePointer?
 
   mutating func measure(_ test: ReadTest, _ plan: ReadPlan) throws -> Measurement { try test.run(&self, plan) }
@@ -133,7 +99,7 @@ struct CReader: EngineReader, EngineTransaction {
   @inline(__always)
   func get(_ key: Bytes) throws -> UInt64? {
     var value = nt_bytes()
-    guard try c.finds(c.get(handle, nil, nt_bytes(key), &value)) else { return nil }
+    guard try c.finds(c.get(handle, tree, nt_bytes(key), &value)) else { return nil }
     return Record.digest(value.data, value.size)
   }
 
@@ -142,7 +108,7 @@ struct CReader: EngineReader, EngineTransaction {
     return try withUnsafeTemporaryAllocation(of: nt_bytes.self, capacity: 2 * count) { memory in
       guard let keys = memory.baseAddress else { return (0, 0) }
       for i in 0..<count { keys[i] = nt_bytes(wanted[i]) }
-      try c.check(c.getMany(handle, nil, count, keys, keys + count))
+      try c.check(c.getMany(handle, tree, count, keys, keys + count))
       var found = 0
       var sum: UInt64 = 0
       for value in memory[count..<2 * count] {
@@ -159,7 +125,7 @@ struct CReader: EngineReader, EngineTransaction {
     throws
   {
     var cursor: OpaquePointer?
-    try c.check(c.cursorOpen(handle, nil, &cursor))
+    try c.check(c.cursorOpen(handle, tree, &cursor))
     defer { c.cursorClose(cursor) }
     if length < .max, let expect = c.cursorExpect { try c.check(expect(cursor, length)) }
     var key = nt_bytes(start)

@@ -35,6 +35,9 @@ package protocol Engine: AnyObject {
   /// Finishes the background work that earlier writes left. Not timed.
   func settle() throws
 
+  /// The bytes of the pages that are not free. Nil if the files have no free pages.
+  var usedBytes: Int? { get throws }
+
   func makeReader() throws -> Reader
   func close()
 }
@@ -42,6 +45,7 @@ package protocol Engine: AnyObject {
 extension Engine {
   package static var handicap: String? { nil }
   package static var isReadOnly: Bool { false }
+  package var usedBytes: Int? { nil }
 }
 
 /// One thread's read handle. It releases its resources when it is destroyed.

@@ -1,5 +1,5 @@
-// The shared libraries of LMDB, RocksDB and the C API. They are loaded on first use, so the benchmark builds and starts
-// without them.
+// The shared libraries of LMDB and RocksDB. They are loaded on first use, so the benchmark builds and starts without
+// them.
 import CLMDB
 import CRocksDB
 import Foundation
@@ -13,8 +13,6 @@ struct EngineLibrary {
     UncaughtException.install(in: $0)
     return nt_rocksdb_bind($0)
   }
-  static let needletail = EngineLibrary(
-    "libneedletail", files: ["libneedletail.so.0"], package: "it with `make lib install-lib`", bind: CFunctions.bind)
 
   /// Why the library is unusable, with the remedy. Nil if it is loaded.
   let problem: String?
@@ -26,7 +24,7 @@ struct EngineLibrary {
     for file in files {
       guard let handle = dlopen(file, RTLD_NOW) else { continue }
       problem = bind(handle).map { "\(file) has no function \(String(cString: $0)); install a newer \(name)" }
-      version = dlsym(handle, "nt_abi_version") == nil ? Self.version(handle) : nil
+      version = Self.version(handle)
       return
     }
     let reason = dlerror().map { String(cString: $0) } ?? "not found"
@@ -55,10 +53,12 @@ extension EngineName {
     switch self {
     case .lmdb, .lmdbWriteMap: .lmdb
     case .rocksdb: .rocksDB
-    case .c: .needletail
-    case .backend, .hash: nil
+    case .backend, .c, .compressed, .hash: nil
     }
   }
+
+  /// Whether a configuration's `program` can name a libneedletail.so.
+  package var usesCAPI: Bool { self == .c || self == .compressed }
 }
 
 extension [Setup<EngineName>] {
@@ -76,11 +76,45 @@ extension [Setup<EngineName>] {
     var programs = JSONLine()
     for setup in self {
       var library = JSONLine()
-      guard let version = setup.base.library?.version else { continue }
-      library.add("version", version)
+      if let version = setup.base.library?.version {
+        library.add("version", version)
+      } else if setup.base.usesCAPI, contains(where: { $0.program != nil }) {
+        library.add("sha256", (setup.program ?? Binary.own?.path).flatMap(Machine.sha256) ?? "unknown")
+      } else {
+        continue
+      }
       programs.add(setup.label, library)
     }
     return programs
+  }
+
+  /// Also runs each configuration of Needletail with an older library, if there is one. `backend` is measured as `c`,
+  /// because a library has only the C API. Fails if a configuration's own library is unusable.
+  package func adding(against library: String?) throws -> Self {
+    for setup in self where setup.program != nil {
+      guard try CFunctions(library: setup.program).isVersion8OrLater || setup.base == .c else {
+        throw BenchError("the library of '\(setup.label)' has no compressed trees: they need version 0.8")
+      }
+    }
+    guard let library else { return self }
+    let hasCompressedTrees = try CFunctions(library: library).isVersion8OrLater
+    var all: Self = []
+    for var setup in self {
+      if setup.base == .backend, setup.words.isEmpty {
+        if contains(where: { $0.base == .c && $0.program == nil }) { continue }
+        setup = setup.renamed(setup.label.replacing(/^backend\b/, with: "c"))
+        setup.base = .c
+      }
+      all.append(setup)
+      guard setup.program == nil, setup.base == .c || setup.base == .compressed && hasCompressedTrees else { continue }
+      setup.program = library
+      all.append(setup.renamed(setup.label + " before"))
+    }
+    guard all.contains(where: { $0.program == library }) else {
+      throw BenchError(
+        "--against needs the engine c, backend without options, or compressed with a library of 0.8 or later")
+    }
+    return all
   }
 
   /// For engines that the user named: fails before anything is measured.

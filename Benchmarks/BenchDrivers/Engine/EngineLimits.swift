@@ -5,7 +5,7 @@ import NeedletailBackend
 extension EngineName {
   fileprivate var keyLengthMax: Int {
     switch self {
-    case .backend, .c: Database.keyLengthMax
+    case .backend, .c, .compressed: Database.keyLengthMax
     // MDB_MAXKEYSIZE of a default build.
     case .lmdb, .lmdbWriteMap: 511
     case .rocksdb, .hash: .max
@@ -18,7 +18,7 @@ extension Setup<EngineName> {
   fileprivate var memoryBytes: Int {
     let n = Int(Record.count)
     switch base {
-    case .backend, .c, .lmdb, .lmdbWriteMap: return 0
+    case .backend, .c, .compressed, .lmdb, .lmdbWriteMap: return 0
     // A header, an offset and up to four table entries per record.
     case .hash: return n * (Record.length + 48)
     case .rocksdb:

@@ -17,6 +17,11 @@ package struct EngineRead: Codable {
   package var reopens = false
   /// Some engine of the run has a memory limit. The others are then measured in the same way.
   package var isLimited = false
+  /// Limits the memory to this share of the records' bytes.
+  package var memoryShare: MemoryShare?
+  /// A reader process's place among the readers of a requests file.
+  package var process = 0
+  package var processes = 1
   /// The run has the same read with another `thin`. Reports then rank the configurations for each.
   package var namesThin = false
 
@@ -41,7 +46,9 @@ package struct EngineRead: Codable {
   package func rounds(n: UInt64) -> Int {
     // A second scan of everything would not be cold.
     if isCold, case .fullScans = test.loop { return 1 }
-    return max(2, test.rounds(n) / thin)
+    // Together the readers get each key of a requests file.
+    let all = test.requests.map { ($0.count - 1) / (threads * processes * ReadLoop.transactionLength) + 1 }
+    return max(2, max(test.rounds(n), all ?? 0) / thin)
   }
 
   func plan(n: UInt64, seed: UInt64, zipf: Zipf?, thread: Int) -> ReadPlan {
@@ -49,14 +56,18 @@ package struct EngineRead: Codable {
     return ReadPlan(
       n: n, rounds: rounds(n: n), seed: ReadPlan.seed(seed, ofReader: thread), zipf: zipf,
       isSampled: !timesEveryRead(n: n),
-      share: test.getsEachKeyOnce ? gets * thread / threads..<gets * (thread + 1) / threads : nil)
+      share: test.getsEachKeyOnce ? gets * thread / threads..<gets * (thread + 1) / threads : nil,
+      requests: (process + thread, threads * processes, 0))
   }
 
   package var testName: String { test.name + (inProcesses ? "+processes" : "") + (withWriter ? "+writer" : "") }
 
   /// The settings that distinguish it from other reads with the same test and threads.
   package var details: [String] {
-    [isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" }, namesThin ? "thin \(thin)" : nil].compactMap {
+    [
+      memoryShare?.summary, isCold ? "cold cache" : nil, commitRate.map { "\($0) commits/s" },
+      namesThin ? "thin \(thin)" : nil,
+    ].compactMap {
       $0
     }
   }
@@ -68,7 +79,7 @@ package struct EngineRead: Codable {
   package func seconds(_ n: UInt64) -> Double {
     let warmUp = reopens ? Double(n) * 0.6e-6 : 0
     let preparation = test.getsEachKeyOnce ? 1 : 0.1
-    let each = isCold ? 100e-6 : 1.2e-6
+    let each = isCold || memoryShare != nil ? 100e-6 : 1.2e-6
     return preparation + warmUp + Double(threads) * Double(min(n, 1_000_000)) * each / Double(thin)
   }
 }

@@ -1,53 +1,6 @@
 // An engine's store and its directory, behind a protocol that hides the engine's type.
 import Foundation
 
-package enum EngineName: String, CaseIterable, Codable {
-  case backend, lmdb
-  case lmdbWriteMap = "lmdb-writemap"
-  case rocksdb
-  case hash
-  case c
-
-  /// The default engines: the persistent ones, without the C API, which duplicates `backend`.
-  package static var usual: [EngineName] { allCases.filter { $0 != .hash && $0 != .c } }
-}
-
-extension Setup<EngineName> {
-  /// The user's options, after those that a memory limit needs. RocksDB's usual block cache would outgrow the limit. A
-  /// small one leaves the memory to the page cache, which holds the same blocks.
-  var options: [String] {
-    guard base == .rocksdb, let limit = server.memory, !words.contains(where: { $0.contains("block_cache") }) else {
-      return words
-    }
-    return ["block_based_table_factory={block_cache=\(limit / 16)}"] + words
-  }
-
-  /// The store for the current records. Each dataset has its own directory, so that a kept store is not reused for another.
-  package func makeSlot(directory: String, keepsStores: Bool) -> any EngineSlot {
-    func slot<Store: Engine>(_: Store.Type) -> any EngineSlot {
-      Slot<Store>(
-        folder: "\(directory)/\(label)/\(Self.storeName)", options: options, keepsStores: keepsStores && base != .hash)
-    }
-    return switch base {
-    case .backend: slot(BackendEngine.self)
-    case .c: slot(CEngine.self)
-    case .lmdb: slot(LMDBEngine.self)
-    case .lmdbWriteMap: slot(LMDBWriteMapEngine.self)
-    case .rocksdb: slot(RocksDBEngine.self)
-    case .hash: slot(HashEngine.self)
-    }
-  }
-
-  private static var storeName: String {
-    let (dataset, plain) = (Record.dataset, Dataset(shape: Record.dataset.shape))
-    if dataset.source != .generated, let table = Record.table { return "file-\(table.hash)" }
-    // The name includes the key and value sizes only if they differ from the shape's defaults.
-    let isResized = dataset.keySize != nil || dataset.valueSizes != plain.valueSizes
-    let mix = dataset.valueSizes.isConstant ? "" : "-\(stableHash(dataset.valueSizes.name))"
-    return "\(dataset.shape)-\(dataset.count)" + (isResized ? "-k\(Record.keyLength)-v\(Record.valueLength)\(mix)" : "")
-  }
-}
-
 /// An engine's directory and loaded store. The engine's type is erased here; the timed loops behind it are generic.
 package protocol EngineSlot: AnyObject {
   var configuration: String { get }
@@ -60,15 +13,19 @@ package protocol EngineSlot: AnyObject {
     -> [Measurement]
   /// Opens the loaded store with additional options. An open store is closed and synced first.
   func reopen(adding extra: [String]) throws
-  /// Reopens the store with its files evicted from the page cache.
-  func evict() throws
-  /// Reads an evicted store back into memory.
+  /// Reopens the store with its files evicted from the page cache, and with additional options.
+  func evict(adding extra: [String]) throws
+  /// Gets records until a memory limit is full, as it is in a program that has run for a while.
+  func fill(memory: Int) throws
+  /// Reads an evicted store back into memory, without the options of `evict`.
   func restore() throws
   /// Closes the store while `body` runs, so that another process can open it. Its files are evicted, or else cached.
   func whileClosed<R>(evicts: Bool, _ body: () throws -> R) throws -> R
   /// Runs `body` while a thread overwrites random records, in `rate` commits per second or at full speed.
   func withWriter<R>(rate: Int?, _ body: () throws -> R) throws -> (result: R, work: BackgroundWriter.Work)
   var fileBytes: Int { get }
+  /// `fileBytes` without free pages.
+  var usedBytes: Int { get throws }
   /// The bytes of the store that this process maps with huge pages.
   var hugePageBytes: Int { get }
   var isOpen: Bool { get }
@@ -79,20 +36,21 @@ final class Slot<Store: Engine>: EngineSlot {
   private let n = Record.count
   private let folder: String
   private let options: [String]
+  /// The options that the user gave.
+  private let words: [String]
   /// Reuse a store that an earlier run loaded.
   private let keepsStores: Bool
   private var store: Store?
   private var isEvicted = false
+  private var hasExtraOptions = false
   /// No test has read the store since it was opened.
   private var isUnread = true
 
-  init(folder: String, options: [String], keepsStores: Bool) {
-    self.folder = folder
-    self.options = options
-    self.keepsStores = keepsStores
+  init(folder: String, options: [String], words: [String], keepsStores: Bool) {
+    (self.folder, self.options, self.words, self.keepsStores) = (folder, options, words, keepsStores)
   }
 
-  var configuration: String { ([Store.configuration] + options + [handicap].compactMap { $0 }).joined(separator: "; ") }
+  var configuration: String { ([Store.configuration] + words + [handicap].compactMap { $0 }).joined(separator: "; ") }
   var handicap: String? { Store.handicap }
   var isReadOnly: Bool { Store.isReadOnly }
 
@@ -175,11 +133,29 @@ final class Slot<Store: Engine>: EngineSlot {
       syncFiles(below: folder)
     }
     store = try Store(directory: folder + "/random", count: n, options: options + extra)
+    hasExtraOptions = !extra.isEmpty
   }
 
-  func evict() throws { try whileClosed(evicts: true) {} }
+  func evict(adding extra: [String]) throws { try whileClosed(evicts: true, adding: extra) {} }
 
-  func restore() throws { if isEvicted { try readAll() } }
+  func fill(memory: Int) throws {
+    var reader = try opened().makeReader()
+    Record.touchesEveryPage = true
+    // A store that fits never fills the limit. By then each of its pages has had several gets.
+    let rounds = min(2 * Int(n), 2 * memory / Record.length) / ReadLoop.transactionLength + 1
+    let end = Footprint(of: getpid()).diskBytesRead + memory + memory / 2
+    for round in 0..<rounds where Footprint(of: getpid()).diskBytesRead < end {
+      var plan = ReadPlan(n: n, rounds: 1, seed: mix64(UInt64(round)))
+      plan.requests.skipped = (round - rounds) * ReadLoop.transactionLength
+      _ = try reader.measure(.get, plan)
+    }
+  }
+
+  func restore() throws {
+    guard isEvicted else { return }
+    if hasExtraOptions { try reopen(adding: []) }
+    try readAll()
+  }
 
   private func readAll() throws {
     var reader = try opened().makeReader()
@@ -189,13 +165,17 @@ final class Slot<Store: Engine>: EngineSlot {
   }
 
   func whileClosed<R>(evicts: Bool, _ body: () throws -> R) throws -> R {
+    try whileClosed(evicts: evicts, adding: [], body)
+  }
+
+  private func whileClosed<R>(evicts: Bool, adding extra: [String], _ body: () throws -> R) throws -> R {
     if isReadOnly { return try body() }
     if !evicts { try readAll() }
     close()
     syncFiles(below: folder, evicts: evicts)
     isEvicted = evicts
     let result = try body()
-    try reopen(adding: [])
+    try reopen(adding: extra)
     return result
   }
 
@@ -243,8 +223,10 @@ final class Slot<Store: Engine>: EngineSlot {
     var reader = try store.makeReader()
     guard read.warmsUp else { return reader }
     if read.reopens { try getEveryKey(&reader, n: plan.n) }
-    _ = try reader.measure(
-      read.test, ReadPlan(n: plan.n, rounds: max(1, plan.rounds / 20), seed: warmUpSeed, zipf: plan.zipf))
+    var warmUp = ReadPlan(n: plan.n, rounds: max(1, plan.rounds / 20), seed: warmUpSeed, zipf: plan.zipf)
+    // The end of a requests file precedes its start.
+    warmUp.requests = (plan.requests.reader, plan.requests.readers, -warmUp.rounds * ReadLoop.transactionLength)
+    _ = try reader.measure(read.test, warmUp)
     return reader
   }
 
@@ -277,6 +259,8 @@ final class Slot<Store: Engine>: EngineSlot {
     }
     return total
   }
+
+  var usedBytes: Int { get throws { try opened().usedBytes ?? fileBytes } }
 
   func close() {
     store?.close()

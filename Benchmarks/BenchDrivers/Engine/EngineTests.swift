@@ -37,6 +37,9 @@ package struct ReadTest {
   /// The rounds per thread, given the number of records. A round is a block of gets or scans, a full scan, or a count.
   var rounds: @Sendable (UInt64) -> Int = { Int(min(max($0, 64_000), 1_000_000)) / ReadLoop.transactionLength }
 
+  /// The user's requests, if they replace the test's keys.
+  package var requests: Requests? { name == Self.get.name ? Record.requests : nil }
+
   /// Every get is the first of its key. The test runs in a new process, without a warm-up.
   package var getsEachKeyOnce: Bool { keys == .onceShuffled || keys == .onceInOrder }
 

@@ -107,6 +107,14 @@ class LMDBEngine: Engine {
 
   func settle() {}
 
+  var usedBytes: Int? {
+    get throws {
+      var pages = MDB_stat()
+      try check(mdb_env_stat(environment, &pages), "mdb_env_stat")
+      return (pages.ms_branch_pages + pages.ms_leaf_pages + pages.ms_overflow_pages) * Int(pages.ms_psize)
+    }
+  }
+
   func makeReader() throws -> LMDBReader { try LMDBReader(self) }
 
   func close() { mdb_env_close(environment) }

@@ -15,6 +15,9 @@ package struct Measurement {
   package var deviceBytes: Int?
   /// The bytes that the whole process read from disk during the test. Only its first thread reports them.
   package var diskBytesRead = 0
+  /// The gets of a loop of single gets, including the sampled ones, and those that found no record.
+  package var gets = 0
+  package var misses = 0
   package var latencies = makeLatencies()
 
   /// Operations per second of timed work.
@@ -40,6 +43,8 @@ package struct ReadPlan {
   var isSampled = true
   /// This reader's part of the gets, if each key is read once. It replaces `rounds`.
   var share: Range<Int>?
+  /// This reader's part of a requests file: see `Requests.cursor`.
+  var requests = (reader: 0, readers: 1, skipped: 0)
 
   fileprivate func timesEachOperation(in round: Int) -> Bool { !isSampled || round % 16 == 1 }
 
@@ -59,16 +64,28 @@ extension ReadTest {
     let block = try KeyBlock(capacity: ReadLoop.transactionLength)
     defer { withExtendedLifetime(block) {} }
     let next = keys.ids(n: plan.n, seed: plan.seed, plan.zipf, skipped: UInt64(plan.share?.lowerBound ?? 0))
-    let prepare = { count in block.fill(count, areMissing: keys == .missing) { _ in next() } }
-    return switch loop {
-    case .gets: try ReadLoop.gets(&reader, plan, finds: keys != .missing, seeks: false, prepare)
-    case .seeks: try ReadLoop.gets(&reader, plan, finds: true, seeks: true, prepare)
-    case .freshGets: try ReadLoop.freshGets(&reader, plan, prepare)
-    case .multigets(let group): try ReadLoop.multigets(&reader, plan, group: group, prepare)
-    case .scans(let length): try ReadLoop.scans(&reader, plan, length: length, block, next)
-    case .fullScans: try ReadLoop.fullScans(&reader, plan, first: block.key(0))
-    case .counts: try ReadLoop.counts(&reader, plan, block)
+    var cursor = requests?.cursor(
+      reader: plan.requests.reader, of: plan.requests.readers, skipped: plan.requests.skipped)
+    var absent = 0
+    let prepare = { count in
+      block.fill(count, areMissing: keys == .missing) { _ in
+        let id = cursor?.next() ?? next()
+        if keys == .missing || Record.isAbsent(id) { absent += 1 }
+        return id
+      }
     }
+    let result =
+      switch loop {
+      case .gets: try ReadLoop.gets(&reader, plan, seeks: false, prepare)
+      case .seeks: try ReadLoop.gets(&reader, plan, seeks: true, prepare)
+      case .freshGets: try ReadLoop.freshGets(&reader, plan, prepare)
+      case .multigets(let group): try ReadLoop.multigets(&reader, plan, group: group, prepare)
+      case .scans(let length): try ReadLoop.scans(&reader, plan, length: length, block, next)
+      case .fullScans: try ReadLoop.fullScans(&reader, plan, first: block.key(0))
+      case .counts: try ReadLoop.counts(&reader, plan, block)
+      }
+    try ReadLoop.expect(result.gets - result.misses, result.gets - absent, "keys")
+    return result
   }
 }
 
@@ -81,7 +98,7 @@ enum ReadLoop {
   static let transactionLength = 1_000
 
   /// Rejects a store with other records than expected: its results would be attributed to the wrong dataset.
-  private static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
+  fileprivate static func expect(_ found: Int, _ wanted: Int, _ what: String) throws {
     if found != wanted {
       throw BenchError("found \(found) \(what), expected \(wanted): the store contains other records")
     }
@@ -108,7 +125,7 @@ enum ReadLoop {
 
   @inline(__always)
   fileprivate static func gets<Reader: EngineReader & ~Copyable>(
-    _ reader: inout Reader, _ plan: ReadPlan, finds: Bool, seeks: Bool, _ prepare: (Int) -> UnsafeBufferPointer<Bytes>
+    _ reader: inout Reader, _ plan: ReadPlan, seeks: Bool, _ prepare: (Int) -> UnsafeBufferPointer<Bytes>
   ) throws -> Measurement {
     var result = Measurement()
     var total = Tally()
@@ -136,8 +153,7 @@ enum ReadLoop {
         total.add((tally.found, tally.sum))
       }
     }
-    try expect(total.found, finds ? count : 0, "keys")
-    result.checksum = total.sum
+    (result.gets, result.misses, result.checksum) = (count, count - total.found, total.sum)
     return result
   }
 

@@ -41,18 +41,21 @@ package struct ReaderResult: Codable {
   private let nanoseconds: UInt64
   private let checksum: UInt64
   private let diskBytesRead: Int
+  private let gets: Int
+  private let misses: Int
   /// The number of samples of each latency.
   private let latencies: [UInt64: UInt64]
 
   package init(_ measured: Measurement) {
     (operations, nanoseconds, checksum) = (measured.operations, measured.nanoseconds, measured.checksum)
-    diskBytesRead = measured.diskBytesRead
+    (diskBytesRead, gets, misses) = (measured.diskBytesRead, measured.gets, measured.misses)
     latencies = Dictionary(measured.latencies.recordedValues().map { ($0.value, $0.count) }, uniquingKeysWith: +)
   }
 
   var measurement: Measurement {
     var result = Measurement(
-      operations: operations, nanoseconds: nanoseconds, checksum: checksum, diskBytesRead: diskBytesRead)
+      operations: operations, nanoseconds: nanoseconds, checksum: checksum, diskBytesRead: diskBytesRead, gets: gets,
+      misses: misses)
     for (value, count) in latencies { _ = result.latencies.record(value, count: count) }
     return result
   }

@@ -7,7 +7,7 @@ extension EngineName {
     switch self {
     case .backend: (["shared=yes"], ["shared=yes", "read-only=yes"])
     case .lmdb, .lmdbWriteMap: ([], ["MDB_RDONLY"])
-    case .rocksdb, .hash, .c: nil
+    case .rocksdb, .hash, .c, .compressed: nil
     }
   }
 }

@@ -1,6 +1,6 @@
 // The RocksDB driver, through its C interface. It uses pinned gets (no copy), batched multigets, one iterator per
-// transaction, and SST ingestion for sorted loads. The block cache holds all data, and Bloom filters are on.
-// Compression is off, as in the other engines.
+// transaction, and SST ingestion for sorted loads. As RocksDB's tuning guide recommends, blocks are compressed with LZ4
+// and Bloom filters are on. Without a memory limit, the block cache holds all data, decompressed.
 import CRocksDB
 import Glibc
 
@@ -12,7 +12,7 @@ private func check(_ error: UnsafeMutablePointer<CChar>?, _ what: String) throws
 
 final class RocksDBEngine: Engine {
   static var configuration: String {
-    "block cache for everything, bloom 10 bits, no compression, WAL on, compacted after loads"
+    "block cache for everything or for what a memory limit leaves, bloom 10 bits, LZ4, WAL on, compacted after loads"
   }
 
   /// Reading `problem` loads the library. That must come first, because `Binary` searches only the mapped files.
@@ -36,7 +36,7 @@ final class RocksDBEngine: Engine {
     let configured: OpaquePointer = rocksdb_options_create()
     options = configured
     rocksdb_options_set_create_if_missing(options, 1)
-    rocksdb_options_set_compression(options, Int32(rocksdb_no_compression))
+    rocksdb_options_set_compression(options, Int32(rocksdb_lz4_compression))
     rocksdb_options_increase_parallelism(options, 2)
     tableOptions = rocksdb_block_based_options_create()
     let cache = rocksdb_cache_create_lru(max(1 << 30, Int(count) * Record.length * 5 / 2))

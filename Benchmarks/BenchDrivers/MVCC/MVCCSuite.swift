@@ -57,10 +57,10 @@ package final class MVCCSuite {
   private func drive(
     _ test: ServerTest, _ limit: LoadLimit, connections: Int, depth: Int, seed: UInt64
   ) throws -> LoadResult {
-    try LoadClient<NativeWire>(
+    let client = try LoadClient<NativeWire>(
       try running().access, connections: 0..<connections, depth: depth,
-      source: OperationSource(test, records: records, seed: seed)
-    ).run(limit)
+      source: OperationSource(test, records: records, seed: seed))
+    return try ClosedLoop.run(client, limit)
   }
 
   /// Adds the disturbance to a measurement, and the server's log to an error.

@@ -11,7 +11,7 @@ import NeedletailSnapshotTools
 
 final class DataFile {
   private static let lineMax = 1 << 30
-  private static let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
+  static let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
 
   private let path: String
   private let descriptor: Int32

@@ -13,8 +13,12 @@ package struct Dataset: Codable, Equatable {
   package static let keySizeMax = 64 << 10
   package static let targetPrefix = "/bench-records/"
 
-  /// For existing keys, the maximum number that is used.
+  /// For existing keys, the maximum number that is used. For a file, only an estimate unless `resizesFile`.
   package var count: UInt64 = 100_000
+  /// Whether a file's records are sampled or repeated to make `count` records.
+  package var resizesFile = false
+  /// The path of a file with the keys to get. See `Requests`.
+  package var requests: String?
   package var shape = RecordShape.pods
   package var keySize: Int?
   package var valueSize: ValueSizes?
@@ -27,6 +31,9 @@ package struct Dataset: Codable, Equatable {
   package init(shape: RecordShape = .pods, keySize: Int? = nil, prefix: String? = nil, source: Source = .generated) {
     (self.shape, self.keySize, self.prefix, self.source) = (shape, keySize, prefix, source)
   }
+
+  /// The path of the data file, if there is one.
+  package var file: String? { if case .file(let path) = source { path } else { nil } }
 
   package var valueSizes: ValueSizes { valueSize ?? ValueSizes(shape.row.valueLength) }
 
@@ -43,7 +50,11 @@ package struct Dataset: Codable, Equatable {
 
   /// Nil if the keys are computed, or are those of a target.
   func makeTable() throws -> RecordTable? {
-    if case .file(let path) = source { return try DataFile.read(path, prefix: keyPrefix, keyLengthMax: keyLengthMax) }
+    if let file {
+      let table = try DataFile.read(file, prefix: keyPrefix, keyLengthMax: keyLengthMax)
+      if resizesFile { try table.resize(to: Int(count), keyLengthMax: keyLengthMax) }
+      return table
+    }
     guard source == .generated, case .table(let key) = shape.row.keys else { return nil }
     try FreeMemory.require(
       Int(count) * (keyPrefix.utf8.count + key(0).count + 24), for: "the keys of the shape \(shape)")
@@ -60,15 +71,18 @@ package struct Dataset: Codable, Equatable {
   /// The result's field `data`.
   package var sourceName: String { source == .generated ? "generated" : source == .existing ? "existing" : "file" }
 
-  package var summary: String {
+  package var summary: String { recordsSummary + (requests.map { ", requests of \($0)" } ?? "") }
+
+  private var recordsSummary: String {
     let place = prefix.map { " under \($0)" } ?? ""
     switch source {
     case .existing: return "up to \(grouped("\(count)")) existing keys\(place)"
-    case .file(let path): return "the records of \(path)\(place)"
+    case .file(let path):
+      return "\(resizesFile ? grouped("\(count)") + " records from" : "the records of") \(path)\(place)"
     case .generated:
       let keys = hasComputedKeys ? ", keys of \(KeyLayout(self).length) bytes" : ""
       let values = readable(bytes: valueSizes.mean) + (valueSizes.isConstant ? "" : " on average (\(valueSizes.name))")
-      return "\(grouped("\(count)")) records\(place), shape \(shape)\(keys), values of \(values)"
+      return "\(grouped("\(count)")) records\(place), shape \(shape)\(keys), values of \(values) that do not compress"
     }
   }
 

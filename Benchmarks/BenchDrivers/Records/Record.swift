@@ -2,41 +2,47 @@
 //
 // Keys come from a table or are computed, and so do values. By default, record `id` has the key "/registry/pods/%09d" of
 // 2·id, and its value has the 32 words mix64(id·32 + j).
+import CNeedletail
 
 package typealias Bytes = UnsafeRawBufferPointer
 
 /// The unsafe globals are set only while no other thread uses them.
 package enum Record {
-  package nonisolated(unsafe) private(set) static var dataset = Dataset()
-  package nonisolated(unsafe) private(set) static var count = UInt64.max
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var dataset = Dataset()
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var count = UInt64.max
   /// The lengths of the longest key and value.
-  package nonisolated(unsafe) private(set) static var keyLengthMax = 24
-  package nonisolated(unsafe) private(set) static var valueLengthMax = 256
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var keyLengthMax = 24
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var valueLengthMax = 256
   /// The mean lengths.
-  package nonisolated(unsafe) private(set) static var keyLength = 24
-  package nonisolated(unsafe) private(set) static var valueLength = 256
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var keyLength = 24
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var valueLength = 256
+  /// The bytes of all keys and values. For generated records it is derived from the mean lengths.
+  package nonisolated(unsafe) private(set) static var totalBytes = 0
   /// The end of the range of all keys.
-  nonisolated(unsafe) private(set) static var prefixEnd: [UInt8] = []
+  @exclusivity(unchecked) nonisolated(unsafe) private(set) static var prefixEnd: [UInt8] = []
   /// False for a running cluster's own data, which may change at any time.
-  package nonisolated(unsafe) private(set) static var isKnown = true
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var isKnown = true
   /// Nil if the keys are computed.
-  package nonisolated(unsafe) private(set) static var table: RecordTable?
+  @exclusivity(unchecked) package nonisolated(unsafe) private(set) static var table: RecordTable?
+  /// The keys of the test `get`, if they come from a file.
+  package nonisolated(unsafe) private(set) static var requests: Requests?
   /// Set for the floor server, which returns a constant value: see FloorCommand.swift.
-  nonisolated(unsafe) static var checksOnlyLength = false
+  @exclusivity(unchecked) nonisolated(unsafe) static var checksOnlyLength = false
   /// Set for reads that are not warm: see `digest`.
-  nonisolated(unsafe) static var touchesEveryPage = false
+  @exclusivity(unchecked) nonisolated(unsafe) static var touchesEveryPage = false
   /// The table's entries, for its keys and for its values. Reading them needs no reference counting.
-  nonisolated(unsafe) private static var keys: UnsafePointer<RecordTable.Entry>?
-  nonisolated(unsafe) private static var values: UnsafePointer<RecordTable.Entry>?
-  nonisolated(unsafe) private static var layout = KeyLayout(Dataset())
+  @exclusivity(unchecked) nonisolated(unsafe) private static var keys: UnsafePointer<RecordTable.Entry>?
+  @exclusivity(unchecked) nonisolated(unsafe) private static var values: UnsafePointer<RecordTable.Entry>?
+  @exclusivity(unchecked) nonisolated(unsafe) private static var absentKeys: UnsafePointer<RecordTable.Entry>?
+  @exclusivity(unchecked) nonisolated(unsafe) private static var layout = KeyLayout(Dataset())
   /// Nil if all generated values have one size.
-  nonisolated(unsafe) private static var sizes: ValueSizes?
+  @exclusivity(unchecked) nonisolated(unsafe) private static var sizes: ValueSizes?
 
   package static var length: Int { keyLength + valueLength }
 
   /// Reads or generates the dataset's table, if it has one. `existing` has a target's own keys.
   package static func use(_ dataset: Dataset, existing: RecordTable? = nil) throws {
-    (table, keys, values) = (nil, nil, nil)
+    (table, keys, values, requests) = (nil, nil, nil, nil)
     table = try existing ?? dataset.makeTable()
     (self.dataset, layout, isKnown) = (dataset, KeyLayout(dataset), dataset.source != .existing)
     let stored = dataset.source == .generated ? nil : table
@@ -45,11 +51,26 @@ package enum Record {
     count = table.map { UInt64($0.entries.count) } ?? dataset.count
     (keyLength, keyLengthMax) = table?.lengths { $0.key } ?? (layout.length, layout.length)
     (valueLength, valueLengthMax) = stored?.lengths { $0.value } ?? (dataset.valueSizes.mean, dataset.valueSizes.max)
+    totalBytes = stored?.entries.reduce(0) { $0 + $1.key.count + $1.value.count } ?? Int(count) * length
     // UTF-8 has no byte 0xFF, so this cannot overflow. A range end of "\0" means no upper bound.
     prefixEnd = dataset.keyPrefix.utf8.dropLast() + [dataset.keyPrefix.utf8.last.map { $0 + 1 } ?? 0]
+    guard let path = dataset.requests else { return }
+    // A data file's keys get the prefix, so the requests for them need it too.
+    let read = try Requests(
+      path: path, prefix: dataset.file == nil ? "" : dataset.keyPrefix, keyLengthMax: dataset.keyLengthMax)
+    (requests, absentKeys) = (read, read.table.entries.baseAddress)
+    keyLengthMax = max(keyLengthMax, read.table.lengths { $0.key }.max)
   }
 
-  @inline(__always) package static func keyLength(of id: UInt64) -> Int { keys?[Int(id)].key.count ?? keyLength }
+  /// Whether the ID stands for a requested key that no record has. Such an ID has a key, but no value.
+  @inline(__always) static func isAbsent(_ id: UInt64) -> Bool { id >> 63 != 0 }
+
+  /// Nil for a computed key.
+  @inline(__always) private static func keyEntry(_ id: UInt64) -> UnsafePointer<RecordTable.Entry>? {
+    isAbsent(id) ? absentKeys?.advanced(by: Int(~id)) : keys?.advanced(by: Int(id))
+  }
+
+  @inline(__always) package static func keyLength(of id: UInt64) -> Int { keyEntry(id)?.pointee.key.count ?? keyLength }
 
   @inline(__always) package static func valueLength(of id: UInt64) -> Int {
     values?[Int(id)].value.count ?? sizes?.size(of: id) ?? valueLength
@@ -57,10 +78,24 @@ package enum Record {
 
   package static func length(of id: UInt64) -> Int { keyLength(of: id) + valueLength(of: id) }
 
+  @inline(__always) static func prefetchEntry(of id: UInt64) { if let entry = keyEntry(id) { nt_prefetch(entry) } }
+
+  /// Prefetches the key, and the parts of a stored value that `check` reads. It reads the record's entry.
+  @inline(__always) static func prefetchBytes(of id: UInt64) {
+    func prefetchEnds(_ bytes: Bytes?) {
+      guard let bytes, let start = bytes.baseAddress else { return }
+      nt_prefetch(start)
+      nt_prefetch(start + (bytes.count &- 1))
+    }
+    let entry = keyEntry(id)?.pointee
+    prefetchEnds(entry?.key)
+    if values != nil { prefetchEnds(entry?.value) }
+  }
+
   /// Returns the key's length.
   @inline(__always) @discardableResult
   static func writeKey(id: UInt64, to destination: UnsafeMutableRawPointer) -> Int {
-    keys?[Int(id)].key.copy(to: destination) ?? layout.write(number: 2 * id, to: destination)
+    keyEntry(id)?.pointee.key.copy(to: destination) ?? layout.write(number: 2 * id, to: destination)
   }
 
   /// Writes a key that is not stored, and follows record `id` closely. Returns its length, at most `keyLengthMax` + 1.
@@ -95,8 +130,9 @@ package enum Record {
   /// Throws unless a value from a server has the record's length and its first and last word.
   @inline(__always)
   package static func check(_ value: Bytes, id: UInt64) throws {
-    // A workload's insert may still be in flight.
+    // The key is absent, or a workload's insert is still in flight.
     guard id < count || !value.isEmpty else { return }
+    guard !isAbsent(id) else { throw BenchError("a key of the requests file has a value that was never written") }
     guard value.count == valueLength(of: id) else {
       throw BenchError("record \(id): a value of \(value.count) bytes instead of \(valueLength(of: id))")
     }

@@ -4,12 +4,17 @@ import Glibc
 package final class RecordTable {
   package struct Entry {
     fileprivate var start: UnsafeMutableRawPointer
+    /// Negative for a copy. The address of the original's value then follows the key, instead of a value.
     fileprivate var keyLength: Int32
     /// Negative for a deletion.
     fileprivate let valueLength: Int32
 
-    @inline(__always) package var key: Bytes { Bytes(start: start, count: Int(keyLength)) }
-    @inline(__always) package var value: Bytes { Bytes(start: start + Int(keyLength), count: Int(valueLength)) }
+    @inline(__always) package var key: Bytes { Bytes(start: start, count: Int(keyLength.magnitude)) }
+
+    @inline(__always) package var value: Bytes {
+      let end = UnsafeRawPointer(start + key.count)
+      return Bytes(start: keyLength < 0 ? end.loadUnaligned(as: UnsafeRawPointer.self) : end, count: Int(valueLength))
+    }
   }
 
   private static let chunkBytes = 4 << 20
@@ -18,13 +23,15 @@ package final class RecordTable {
   package private(set) var entries = UnsafeBufferPointer<Entry>(start: nil, count: 0)
   /// The records that `finish` has dropped because of their long keys.
   package private(set) var skipped = 0
+  /// The number of records before `resize`. Nil if that has changed nothing.
+  package private(set) var originalCount: Int?
   /// Identifies the records, whatever the format and the order of their source.
   package private(set) lazy var hash = entries.reduce(0) { $1.value.hash(seed: $1.key.hash(seed: $0)) } >> 16
   /// Precedes the keys that are added.
   package var prefix: [UInt8]
   /// The first `count` entries are in use. An `Array` would double, and abort if it could not.
   @exclusivity(unchecked) private var index = UnsafeMutableBufferPointer<Entry>(start: nil, count: 0)
-  @exclusivity(unchecked) private var count = 0
+  @exclusivity(unchecked) private(set) var count = 0
   private var chunks: [UnsafeMutableRawPointer] = []
   /// The free part of the current chunk.
   private var unused = UnsafeMutableRawBufferPointer(start: nil, count: 0)
@@ -65,6 +72,13 @@ package final class RecordTable {
       throw BenchError.noMemory("cannot allocate \(readable(bytes: bytes)) for their index")
     }
     index = UnsafeMutableRawBufferPointer(start: memory, count: bytes).bindMemory(to: Entry.self)
+    Self.useHugePages(memory, bytes)
+  }
+
+  /// A client reads the records in random order. With small pages, each request would wait for the page table.
+  private static func useHugePages(_ memory: UnsafeMutableRawPointer, _ bytes: Int) {
+    let offset = Int(bitPattern: memory) % Int(getpagesize())
+    madvise(memory - offset, bytes + offset, MADV_HUGEPAGE)
   }
 
   private func allocate(_ length: Int) throws -> UnsafeMutableRawPointer {
@@ -79,6 +93,7 @@ package final class RecordTable {
 
   private func addChunk(_ bytes: Int) throws -> UnsafeMutableRawPointer {
     let chunk = try FreeMemory.allocate(bytes, for: "the next of them")
+    Self.useHugePages(chunk, bytes)
     chunks.append(chunk)
     return chunk
   }
@@ -107,7 +122,65 @@ package final class RecordTable {
         count += 1
       }
     }
-    entries = UnsafeBufferPointer(rebasing: index[..<count])
+    finishUnsorted()
+  }
+
+  /// Keeps all records, in the order in which they were added.
+  func finishUnsorted() { entries = UnsafeBufferPointer(rebasing: index[..<count]) }
+
+  /// Keeps a random sample of the finished records, or adds copies of them. The same records always give the same result.
+  ///
+  /// A copy has the original's value, and its key with the suffix `#1`, `#2` and so on.
+  func resize(to wanted: Int, keyLengthMax: Int) throws {
+    let originals = count
+    guard wanted != originals else { return }
+    originalCount = originals
+    if wanted < originals {
+      count = 0
+      Self.sample(wanted, of: originals, seed: 0) {
+        index[count] = index[$0]
+        count += 1
+      }
+      return finishUnsorted()
+    }
+    let bytes = (wanted - originals) * (lengths { $0.key }.mean + 36)
+    try FreeMemory.require(bytes, for: "the keys of \(counted("\(wanted)", "record"))")
+    var (number, progress) = (0, ProgressLine("repeating the records"))
+    while count < wanted {
+      number += 1
+      let suffix = Array("#\(number)".utf8)
+      guard index[..<originals].contains(where: { $0.key.count + suffix.count <= keyLengthMax }) else {
+        throw BenchError("the records cannot be repeated: with a suffix, their keys exceed \(keyLengthMax) bytes")
+      }
+      try Self.sample(min(wanted - count, originals), of: originals, seed: number) {
+        if index[$0].key.count + suffix.count <= keyLengthMax { try addCopy(of: index[$0], suffix, among: originals) }
+        progress.show(percent(Double(count) / Double(wanted)))
+      }
+    }
+    try finish()
+  }
+
+  /// Does nothing if one of the first `originals` records has the new key.
+  private func addCopy(of original: Entry, _ suffix: [UInt8], among originals: Int) throws {
+    if count == index.count { try growIndex() }
+    let length = original.key.count + suffix.count
+    let start = try allocate(length + MemoryLayout<UnsafeRawPointer>.size)
+    _ = suffix.withUnsafeBytes { $0.copy(to: start + original.key.copy(to: start)) }
+    start.storeBytes(of: original.value.baseAddress, toByteOffset: length, as: UnsafeRawPointer?.self)
+    let copy = Entry(start: start, keyLength: -Int32(length), valueLength: original.valueLength)
+    let next = firstIndex(below: originals) { index[$0].key.compare(copy.key) >= 0 }
+    guard next == originals || index[next].key.compare(copy.key) != 0 else { return }
+    index[count] = copy
+    count += 1
+  }
+
+  /// Calls `body` with `wanted` random indexes below `total`, in ascending order (Knuth's algorithm S).
+  private static func sample(_ wanted: Int, of total: Int, seed: Int, _ body: (Int) throws -> Void) rethrows {
+    var (rng, left) = (Rng(seed: UInt64(seed)), wanted)
+    for index in 0..<total where rng.below(UInt64(total - index)) < left {
+      try body(index)
+      left -= 1
+    }
   }
 
   func lengths(of part: (Entry) -> Bytes) -> (mean: Int, max: Int) {

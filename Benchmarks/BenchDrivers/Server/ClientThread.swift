@@ -14,9 +14,11 @@ struct ClientThread<Wire: ServerWire>: LoadThread {
   /// Whether it waits for responses that are too late to count.
   var drains: Bool
 
+  // A call through `LoadThread` hides the wire's type, so every request would otherwise look up its metadata.
+  @specialized(where Wire == NativeWire) @specialized(where Wire == GRPCWire) @specialized(where Wire == RedisWire)
   func run(seconds: Double, interval: Double?, seed: UInt64) throws -> LoadResult {
     let (length, interval) = (UInt64(seconds * 1e9), interval.map { UInt64($0 * 1e9) })
-    guard let rate else { return try client.run(.duration(nanoseconds: length), interval: interval) }
+    guard let rate else { return try ClosedLoop.run(client, .duration(nanoseconds: length), interval: interval) }
     var loop = OpenLoop(client, rate: rate, nanoseconds: length, seed: seed, interval: interval)
     loop.waiting = waiting
     let result = try loop.run()

@@ -1,6 +1,7 @@
 // The header blocks of gRPC calls (RFC 7541), in both directions.
 import CNghttp2
 import Glibc
+import NeedletailTransport
 
 /// Each request field is sent once as a literal, which adds it to the server's dynamic table. Later requests send its
 /// index.
@@ -15,8 +16,9 @@ struct GRPCHeaders {
   private let end: [UInt8]
   /// The table's entries in insertion order. The newest has index 62.
   private var dynamicTable: [[UInt8]] = []
-  /// Cached blocks that add nothing to the table. They are valid until it grows.
-  private var known: [(method: UInt16, block: [UInt8])] = []
+  /// Cached blocks that add nothing to the table, without `end`. They have one byte for each of at most seven fields,
+  /// and are valid until the table grows.
+  private var known: [(rpc: RPC, bytes: UInt64, count: Int)] = []
 
   init(authority: String, isSecure: Bool, token: String?) {
     // :method POST, and :scheme.
@@ -33,12 +35,18 @@ struct GRPCHeaders {
   }
 
   @inline(__always)
-  mutating func block(method: UInt16, path: @autoclosure () -> String) -> [UInt8] {
-    for index in known.indices where known[index].method == method { return known[index].block }
-    return make(method, path())
+  mutating func appendBlock(for rpc: RPC, to out: inout OutBuffer) {
+    if let cached = known.first(where: { $0.rpc == rpc }) {
+      out.reserve(8).storeBytes(of: cached.bytes, as: UInt64.self)
+      out.advance(cached.count)
+    } else {
+      make(rpc).withUnsafeBytes { out.append($0) }
+    }
+    if !end.isEmpty { end.withUnsafeBytes { out.append($0) } }
   }
 
-  private mutating func make(_ method: UInt16, _ path: String) -> [UInt8] {
+  private mutating func make(_ rpc: RPC) -> [UInt8] {
+    let path = "/\(rpc.row.service)/\(rpc.row.name)"
     let before = dynamicTable.count
     var block = start
     for literal in [[0x44] + Self.string(path)] + common {
@@ -49,8 +57,10 @@ struct GRPCHeaders {
         block += literal
       }
     }
-    if dynamicTable.count > before { known = [] } else { known.append((method, block + end)) }
-    return block + end
+    var bytes: UInt64 = 0
+    withUnsafeMutableBytes(of: &bytes) { $0.copyBytes(from: block.prefix(8)) }
+    if dynamicTable.count > before { known = [] } else { known.append((rpc, bytes, block.count)) }
+    return block
   }
 
   /// Without Huffman coding. The length has a prefix of 7 bits.
@@ -68,7 +78,7 @@ struct GRPCHeaders {
 final class GRPCStatusReader {
   private var inflater: OpaquePointer?
   /// Blocks that had no error and left the table unchanged. Servers repeat them, so most calls need no decoding.
-  private var cachedSuccessBlocks: [[UInt8]] = []
+  @exclusivity(unchecked) private var cachedSuccessBlocks: [[UInt8]] = []
 
   deinit { if let inflater { nghttp2_hd_inflate_del(inflater) } }
 

@@ -4,7 +4,7 @@ import Glibc
 import NeedletailTransport
 
 struct GRPCWire: ProtobufWire {
-  private enum Frame {
+  private struct Frame {
     static let data: UInt8 = 0
     static let headers: UInt8 = 1
     static let reset: UInt8 = 3
@@ -17,6 +17,23 @@ struct GRPCWire: ProtobufWire {
     static let acknowledgement: UInt8 = 1
     static let endHeaders: UInt8 = 4
     static let headerCount = 9
+
+    let kind: UInt8
+    let flags: UInt8
+    let stream: UInt32
+    let payload: UnsafeRawBufferPointer
+
+    /// The first frame of `bytes`; nil if it is incomplete.
+    @inline(__always) init?(_ bytes: UnsafeRawBufferPointer) {
+      guard bytes.count >= Self.headerCount else { return nil }
+      let end = Self.headerCount + Int(UInt32(bigEndian: bytes.loadUnaligned(as: UInt32.self)) >> 8)
+      guard bytes.count >= end else { return nil }
+      (kind, flags, payload) = (bytes[3], bytes[4], UnsafeRawBufferPointer(rebasing: bytes[Self.headerCount..<end]))
+      stream = UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 5, as: UInt32.self)) & 0x7FFF_FFFF
+    }
+
+    var byteCount: Int { Self.headerCount + payload.count }
+    var endsStream: Bool { flags & Self.endStream != 0 }
   }
 
   /// A request that waits for a free stream or for a send window.
@@ -40,15 +57,10 @@ struct GRPCWire: ProtobufWire {
   private(set) var isReady = false
   /// For a call that streams more than should be kept in memory.
   var discardsMessages = false
-  /// Each slot's stream ID, or 0 for none.
-  private var streams: [UInt32]
   private var nextStream: UInt32 = 1
-  private var openStreams = 0
-  /// Maps a stream to its slot. The index is half the stream ID, modulo a power of two much larger than the depth.
-  private var slots = [Int32](repeating: 0, count: 1 << 14)
+  private let calls: GRPCCalls
   private var headers: GRPCHeaders
   private let statuses = GRPCStatusReader()
-  private let messages: MessageSlots
   private var uploads: [Upload] = []
   /// The connection's remaining send window. The three variables after it hold values from the server's SETTINGS.
   private var window = 65_535
@@ -58,8 +70,7 @@ struct GRPCWire: ProtobufWire {
   init(depth: Int, _ access: ServerAccess, _ address: Address, out: inout OutBuffer) {
     isSerializable = access.isSerializable
     headers = GRPCHeaders(authority: "\(address)", isSecure: access.tls != nil, token: access.token)
-    streams = Array(repeating: 0, count: depth)
-    messages = MessageSlots(depth)
+    calls = GRPCCalls(depth: depth)
     out.append("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
     // Settings 4, INITIAL_WINDOW_SIZE, and 2, ENABLE_PUSH.
     Self.append(Frame.settings, stream: 0, [0, 4] + Self.bytes(Self.windowMax) + [0, 2, 0, 0, 0, 0], to: &out)
@@ -73,7 +84,7 @@ struct GRPCWire: ProtobufWire {
     _ rpc: RPC, slot: Int, capacity: Int, to out: inout OutBuffer, _ encode: (UnsafeMutableRawPointer) -> Int
   ) {
     let most = Self.prefixCount + capacity
-    guard uploads.isEmpty, openStreams < streamsMax, most <= min(window, streamWindow, frameMax) else {
+    guard uploads.isEmpty, calls.count < streamsMax, most <= min(window, streamWindow, frameMax) else {
       let bytes = [UInt8](unsafeUninitializedCapacity: most) { buffer, count in
         if let target = buffer.baseAddress { count = Self.message(to: target, encode) }
       }
@@ -99,18 +110,20 @@ struct GRPCWire: ProtobufWire {
   private mutating func open(_ rpc: RPC, slot: Int, _ out: inout OutBuffer) -> UInt32 {
     let stream = nextStream
     nextStream += 2
-    openStreams += 1
-    streams[slot] = stream
-    messages.clear(slot)
-    slots[Int(stream >> 1) & (slots.count - 1)] = Int32(slot)
-    let block = headers.block(method: rpc.methodNumber, path: "/\(rpc.row.service)/\(rpc.row.name)")
-    Self.append(Frame.headers, flags: Frame.endHeaders, stream: stream, block, to: &out)
+    calls.open(stream, slot: slot)
+    let start = out.count
+    _ = out.reserve(Frame.headerCount)
+    out.advance(Frame.headerCount)
+    headers.appendBlock(for: rpc, to: &out)
+    let count = out.count - start - Frame.headerCount
+    Self.header(
+      Frame.headers, flags: Frame.endHeaders, stream: stream, count: count, to: out.start.unsafelyUnwrapped + start)
     return stream
   }
 
   private mutating func sendUploads(_ out: inout OutBuffer) {
     var i = 0
-    while i < uploads.count, window > 0, uploads[i].stream != 0 || openStreams < streamsMax {
+    while i < uploads.count, window > 0, uploads[i].stream != 0 || calls.count < streamsMax {
       var upload = uploads[i]
       if upload.stream == 0 {
         (upload.stream, upload.window) = (open(upload.rpc, slot: upload.slot, &out), streamWindow)
@@ -129,31 +142,37 @@ struct GRPCWire: ProtobufWire {
 
   // MARK: Responses
 
-  /// Parses one frame. The last frame of a stream completes the response.
+  /// Parses one frame, or a message together with its trailers. The last frame of a stream completes the response.
   mutating func parse(_ bytes: UnsafeRawBufferPointer, out: inout OutBuffer) throws -> WireResponse? {
-    guard bytes.count >= Frame.headerCount, let start = bytes.baseAddress else { return nil }
-    let first = UInt32(bigEndian: start.loadUnaligned(as: UInt32.self))
-    let (kind, flags, size) = (UInt8(truncatingIfNeeded: first), bytes[4], Frame.headerCount + Int(first >> 8))
-    guard isReady || kind == Frame.settings else {
+    guard isReady || bytes.count < Frame.headerCount || bytes[3] == Frame.settings else {
       throw BenchError("the response is not gRPC; if the server uses TLS, give its address with https://")
     }
-    guard bytes.count >= size else { return nil }
-    let stream = UInt32(bigEndian: start.loadUnaligned(fromByteOffset: 5, as: UInt32.self)) & 0x7FFF_FFFF
-    let payload = UnsafeRawBufferPointer(rebasing: bytes[Frame.headerCount..<size])
-    var response = WireResponse(byteCount: size)
-    switch kind {
+    guard let frame = Frame(bytes) else { return nil }
+    var response = WireResponse(byteCount: frame.byteCount)
+    switch frame.kind {
     case Frame.data:
-      acknowledge(payload.count, on: stream, &out)
-      guard let slot = slot(of: stream) else { break }
-      if !discardsMessages { messages.append(payload, slot) }
-      if flags & Frame.endStream != 0 { try end(slot, (2, "the response has no trailers"), &response) }
+      acknowledge(frame.payload.count, on: frame.stream, &out)
+      guard let slot = calls.slot(of: frame.stream) else { break }
+      if frame.endsStream {
+        try end(slot, (2, "the response has no trailers"), frame.payload, &response)
+      } else if calls.message(of: slot).isEmpty,
+        let next = Frame(UnsafeRawBufferPointer(rebasing: bytes[frame.byteCount...])), next.kind == Frame.headers,
+        next.stream == frame.stream, next.endsStream
+      {
+        // The usual response is complete in the receive buffer, so it needs no copy.
+        response.byteCount += next.byteCount
+        try end(slot, statuses.failure(in: next.payload), frame.payload, &response)
+      } else if !discardsMessages {
+        calls.append(frame.payload, to: slot)
+      }
     case Frame.headers:
-      let failure = try statuses.failure(in: payload)
-      guard failure != nil || flags & Frame.endStream != 0, let slot = slot(of: stream) else { break }
-      try end(slot, failure, &response)
+      let failure = try statuses.failure(in: frame.payload)
+      guard failure != nil || frame.endsStream, let slot = calls.slot(of: frame.stream) else { break }
+      try end(slot, failure, calls.message(of: slot), &response)
     case Frame.reset:
-      if let slot = slot(of: stream) { try end(slot, (14, "the server reset the stream"), &response) }
-    default: try control(kind, flags: flags, stream: stream, payload, &out)
+      guard let slot = calls.slot(of: frame.stream) else { break }
+      try end(slot, (14, "the server reset the stream"), frame.payload, &response)
+    default: try control(frame.kind, flags: frame.flags, stream: frame.stream, frame.payload, &out)
     }
     if !uploads.isEmpty { sendUploads(&out) }
     return response
@@ -194,34 +213,27 @@ struct GRPCWire: ProtobufWire {
     }
   }
 
-  /// Nil for a stream that has ended.
+  /// Completes the response of a slot with its message.
   @inline(__always)
-  private func slot(of stream: UInt32) -> Int? {
-    let slot = Int(slots[Int(stream >> 1) & (slots.count - 1)])
-    // Fall back to a linear search: if a request stalls long enough, a later stream overwrites its entry in `slots`.
-    return stream == 0 ? nil : streams[slot] == stream ? slot : streams.firstIndex(of: stream)
-  }
-
-  private mutating func end(_ slot: Int, _ failure: (status: UInt32, message: String)?, _ response: inout WireResponse)
-    throws
-  {
-    streams[slot] = 0
-    openStreams -= 1
+  private mutating func end(
+    _ slot: Int, _ failure: (status: UInt32, message: String)?, _ message: UnsafeRawBufferPointer,
+    _ response: inout WireResponse
+  ) throws {
+    calls.close(slot)
     response.slot = slot
     if !uploads.isEmpty { uploads.removeAll { $0.slot == slot } }
     if let failure {
-      messages.clear(slot)
-      Array(failure.message.utf8).withUnsafeBytes { messages.append($0, slot) }
-      return (response.status, response.body) = (failure.status, messages[slot])
+      calls.replaceMessage(of: slot, with: failure.message)
+      return (response.status, response.body) = (failure.status, calls.message(of: slot))
     }
     guard !discardsMessages else { return }
-    let message = messages[slot]
     guard message.count >= Self.prefixCount, message[0] == 0,
       Int(UInt32(bigEndian: message.loadUnaligned(fromByteOffset: 1, as: UInt32.self))) == message.count - 5
     else { throw BenchError("a response is not exactly one uncompressed message") }
     response.body = UnsafeRawBufferPointer(rebasing: message[Self.prefixCount...])
   }
 
+  @inline(__always)
   private mutating func acknowledge(_ count: Int, on stream: UInt32, _ out: inout OutBuffer) {
     unacknowledged += count
     guard unacknowledged >= Self.windowStep else { return }
@@ -254,16 +266,4 @@ struct GRPCWire: ProtobufWire {
   }
 
   private static func bytes(_ number: UInt32) -> [UInt8] { withUnsafeBytes(of: number.bigEndian) { Array($0) } }
-}
-
-/// Each call's response message as received so far. It is kept until the slot is reused.
-private final class MessageSlots {
-  @exclusivity(unchecked) private var buffers: [OutBuffer]
-
-  init(_ count: Int) { buffers = Array(repeating: OutBuffer(), count: count) }
-  deinit { for var buffer in buffers { buffer.free() } }
-
-  func clear(_ slot: Int) { buffers[slot].removeAll() }
-  func append(_ bytes: UnsafeRawBufferPointer, _ slot: Int) { buffers[slot].append(bytes) }
-  subscript(_ slot: Int) -> UnsafeRawBufferPointer { buffers[slot].bytes }
 }

@@ -1,19 +1,7 @@
-// One client thread's connections over epoll, each with up to `depth` requests in flight, and the closed loop on them.
-// Requests that are ready at the same time share one send. Every response is checked.
+// One client thread's connections over epoll, each with up to `depth` requests in flight. Requests that are ready at
+// the same time share one send. Every response is checked.
 import CNeedletail
 import Glibc
-import Histogram
-
-/// How the closed loop ends.
-enum LoadLimit {
-  /// Every record once, in order.
-  case everyRecord
-  case duration(nanoseconds: UInt64)
-  case until(Signal)
-  /// Runs each connection's operations until the closure returns nil. Reads are summed into the checksum instead of
-  /// being verified.
-  case script((_ connection: Int) -> ServerOperation?)
-}
 
 final class LoadClient<Wire: ServerWire> {
   struct Slot {
@@ -24,28 +12,42 @@ final class LoadClient<Wire: ServerWire> {
     var isMiss = false
   }
 
+  /// Its properties are constants, so that a response retains none of them.
   private final class Link {
-    @exclusivity(unchecked) var connection: ServerConnection<Wire>
-    @exclusivity(unchecked) var slots: [Slot?]
-    var awaitsWritable = false
+    let connection: ServerConnection<Wire>
+    let slots: UnsafeMutableBufferPointer<Slot?>
+    @exclusivity(unchecked) var awaitsWritable = false
 
     init(_ connection: ServerConnection<Wire>, depth: Int) {
       self.connection = connection
-      slots = Array(repeating: nil, count: depth)
+      slots = .allocate(capacity: depth)
+      slots.initialize(repeating: nil)
+    }
+
+    deinit { slots.deallocate() }
+
+    @inline(__always)
+    func issue(_ operation: ServerOperation, slot: Int, at time: UInt64) {
+      slots[slot] = Slot(index: slot, operation: operation, since: time)
+      connection.wire.write(operation, slot: slot, to: &connection.channel.output)
     }
   }
+
+  /// Receives a finished request with its connection's number. It may return the next request for the slot, whose time
+  /// starts `now`, shortly before the send.
+  typealias Completion = (Int, Slot, _ isSuccess: Bool) -> ServerOperation?
 
   let depth: Int
   let gate: TargetGate?
   @exclusivity(unchecked) var source: OperationSource
   /// The part of the gate's remaining puts that this client leaves for later runs.
-  var reservedPuts = 0
+  @exclusivity(unchecked) var reservedPuts = 0
   /// Count failed requests and replace lost connections, instead of failing the run.
   var toleratesErrors = false
   /// Nil unless the run is scripted.
-  @exclusivity(unchecked) private var checksum: UInt64?
+  @exclusivity(unchecked) var checksum: UInt64?
   /// The time at which the current responses were received.
-  @exclusivity(unchecked) private(set) var now: UInt64 = 0
+  @exclusivity(unchecked) var now: UInt64 = 0
   private let access: ServerAccess
   @exclusivity(unchecked) private var links: [Link] = []
   private let poll: Int32
@@ -80,50 +82,6 @@ final class LoadClient<Wire: ServerWire> {
   /// The requests in flight.
   var pending: [Slot] { links.flatMap { $0.slots.compactMap { $0 } } }
 
-  // MARK: The closed loop
-
-  func run(_ limit: LoadLimit, interval: UInt64? = nil) throws -> LoadResult {
-    let started = nanoseconds()
-    var result = LoadResult(start: started, interval: interval)
-    var (next, inFlight) = (UInt64(0), 0)
-    now = started
-    if case .script = limit { checksum = 0 }
-
-    /// Issues the next request in a free slot. Its start time is `now`, shortly before the send.
-    func issueNext(_ number: Int, slot: Int) {
-      var operation = source.next()
-      switch limit {
-      case .everyRecord:
-        guard next < source.records else { return }
-        (operation.id, next) = (next, next + 1)
-      case .duration(let length): guard now &- started < length else { return }
-      case .until(let flag): guard !flag.isSet else { return }
-      case .script(let script):
-        guard let scripted = script(number) else { return }
-        operation = scripted
-      }
-      guard admits(operation) else { return result.reachedWriteLimit = true }
-      issue(operation, number, slot: slot, at: now)
-      inFlight += 1
-    }
-
-    for number in links.indices {
-      for slot in 0..<depth { issueNext(number, slot: slot) }
-      try flush(number)
-    }
-    while inFlight > 0 {
-      let isActive = try wait(nanoseconds: 10_000_000_000) { number, slot, isSuccess in
-        result.record(slot.operation.step, since: slot.since, now: now, isSuccess: isSuccess)
-        if slot.isMiss { result.misses += 1 }
-        inFlight -= 1
-        issueNext(number, slot: slot.index)
-      }
-      guard isActive else { throw BenchError("no response for 10 s with \(inFlight) requests in flight") }
-    }
-    (result.nanoseconds, result.checksum) = (now &- started, checksum ?? 0)
-    return result
-  }
-
   // MARK: Requests
 
   /// Whether one more request may be sent. An admitted put counts towards a target's write limit.
@@ -138,9 +96,7 @@ final class LoadClient<Wire: ServerWire> {
   /// Writes a request into a free slot of a connection. The next flush sends it.
   @inline(__always)
   func issue(_ operation: ServerOperation, _ number: Int, slot: Int, at time: UInt64) {
-    let link = links[number]
-    link.slots[slot] = Slot(index: slot, operation: operation, since: time)
-    link.connection.wire.write(operation, slot: slot, to: &link.connection.channel.output)
+    links[number].issue(operation, slot: slot, at: time)
   }
 
   func flush(_ number: Int) throws {
@@ -162,15 +118,17 @@ final class LoadClient<Wire: ServerWire> {
 
   // MARK: Responses
 
-  /// Waits for the sockets, and calls `done` with the connection's number for each finished request. False on timeout.
+  /// Waits for the sockets, and calls `done` for each finished request. False on timeout.
   @inline(__always)
-  func wait(nanoseconds pause: UInt64, _ done: (Int, Slot, _ isSuccess: Bool) -> Void) throws -> Bool {
+  func wait(nanoseconds pause: UInt64, _ done: Completion) throws -> Bool {
     let ready = readyEvents(within: pause)
     if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
     for i in 0..<max(0, Int(ready)) {
       let number = Int(events[i].data.u64)
       do { try receive(number, done) } catch is ConnectionError where toleratesErrors {
-        for slot in try reconnect(number) { done(number, slot, false) }
+        for slot in try reconnect(number) {
+          if let next = done(number, slot, false) { issue(next, number, slot: slot.index, at: now) }
+        }
       }
       try flush(number)
     }
@@ -195,7 +153,7 @@ final class LoadClient<Wire: ServerWire> {
   }
 
   @inline(__always)
-  private func receive(_ number: Int, _ done: (Int, Slot, Bool) -> Void) throws {
+  private func receive(_ number: Int, _ done: Completion) throws {
     let link = links[number]
     guard try link.connection.channel.receive() else { throw ConnectionError("the server closed a connection") }
     now = nanoseconds()
@@ -203,24 +161,26 @@ final class LoadClient<Wire: ServerWire> {
       guard response.slot < depth, var slot = link.slots[response.slot].take() else {
         throw BenchError("a response without a request")
       }
-      guard response.status == 0 else {
-        guard toleratesErrors else { throw response.failure }
-        done(number, slot, false)
-        continue
-      }
-      if let sum = checksum {
-        checksum = sum &+ (try slot.operation.digest(response.body, isProtobuf: Wire.self != RedisWire.self))
-      } else if Record.isKnown {
-        try Wire.check(response.body, slot.operation)
-      } else {
-        slot.isMiss = try slot.operation.isMiss(response.body, isProtobuf: Wire.self != RedisWire.self)
-      }
-      if slot.operation.writesBack {
+      let isSuccess = response.status == 0
+      if isSuccess { try check(response.body, &slot) } else if !toleratesErrors { throw response.failure }
+      if isSuccess, slot.operation.writesBack {
         let put = ServerOperation(test: .put, id: slot.operation.id, step: slot.operation.step)
-        issue(put, number, slot: slot.index, at: slot.since)
-      } else {
-        done(number, slot, true)
+        link.issue(put, slot: slot.index, at: slot.since)
+      } else if let next = done(number, slot, isSuccess) {
+        link.issue(next, slot: slot.index, at: now)
       }
+    }
+  }
+
+  @inline(__always)
+  private func check(_ body: UnsafeRawBufferPointer, _ slot: inout Slot) throws {
+    if let sum = checksum {
+      checksum = sum &+ (try slot.operation.digest(body, isProtobuf: Wire.self != RedisWire.self))
+    } else if Record.isKnown {
+      try Wire.check(body, slot.operation)
+      slot.isMiss = Record.isAbsent(slot.operation.id)
+    } else {
+      slot.isMiss = try slot.operation.isMiss(body, isProtobuf: Wire.self != RedisWire.self)
     }
   }
 

@@ -223,6 +223,7 @@ struct OpenLoop<Wire: ServerWire> {
       if isSuccess { trend.record(due: slot.since &- schedule.start, latency: client.now &- slot.since) }
       if client.now > schedule.end { open.outstanding += 1 }
       free.append((number, slot.index))
+      return nil
     }
   }
 

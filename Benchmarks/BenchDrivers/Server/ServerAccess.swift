@@ -62,7 +62,7 @@ package struct ServerAccess: Sendable {
   /// One request to the first address; returns the response's message.
   @discardableResult
   func call(_ rpc: RPC, _ request: [UInt8] = [], timeoutSeconds: Int32 = 10) throws -> [UInt8] {
-    func over<Wire: ProtobufWire>(_ connection: inout ServerConnection<Wire>) throws -> [UInt8] {
+    func over<Wire: ProtobufWire>(_ connection: ServerConnection<Wire>) throws -> [UInt8] {
       connection.wire.write(rpc, request, slot: 0, to: &connection.channel.output)
       while true {
         try connection.channel.expectMore(timeoutSeconds: timeoutSeconds)
@@ -73,12 +73,12 @@ package struct ServerAccess: Sendable {
     }
     // The native protocol sends a snapshot in many calls; gRPC streams it in one.
     if name.protocolName == "native", rpc != .snapshot {
-      var connection = try ServerConnection<NativeWire>(self, addresses[0], depth: 1)
-      return try over(&connection)
+      let connection = try ServerConnection<NativeWire>(self, addresses[0], depth: 1)
+      return try over(connection)
     }
-    var connection = try ServerConnection<GRPCWire>(self, addresses[0], depth: 1)
+    let connection = try ServerConnection<GRPCWire>(self, addresses[0], depth: 1)
     connection.wire.discardsMessages = rpc == .snapshot
-    return try over(&connection)
+    return try over(connection)
   }
 
   /// The response to an HTTP GET, headers included.

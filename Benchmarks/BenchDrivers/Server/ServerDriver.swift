@@ -115,9 +115,9 @@ package final class ServerDriver {
     _ server: any MeasuredServer, _ shape: LoadShape, _ source: OperationSource, _ limit: LoadLimit
   ) throws -> LoadResult {
     func over<Wire: ServerWire>(_: Wire.Type) throws -> LoadResult {
-      try LoadClient<Wire>(
-        server.access(), connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate
-      ).run(limit)
+      let client = try LoadClient<Wire>(
+        server.access(), connections: 0..<shape.connections, depth: shape.depth, source: source, gate: server.gate)
+      return try ClosedLoop.run(client, limit)
     }
     return switch server.name.protocolName {
     case "native": try over(NativeWire.self)

@@ -100,17 +100,29 @@ package struct ServerOperation {
     case .range, .count:
       // A workload with inserts may have added records.
       let expected = min(Record.count - min(id, Record.count), test == .range ? UInt64(limit) : .max)
-      let found = test == .range ? try fields(2, of: message).count : try count(of: message)
+      var found = 0
+      if test == .range { try forEachField(2, of: message) { _ in found += 1 } } else { found = try count(of: message) }
       guard found >= expected else {
         throw BenchError("\(test) from record \(id): \(found) keys instead of \(expected)")
       }
       if test == .range, expected > 0 { try Record.check(try rangedValue(of: message), id: id) }
     case .multiget:
       // TxnResponse's `responses` (3), each with a `response_range` (1).
-      let ranges = try fields(3, of: message).flatMap { try fields(1, of: $0) }
-      guard ranges.count == Self.multigetKeys else { throw BenchError("a multiget returned \(ranges.count) responses") }
-      for (index, range) in ranges.enumerated() { try Record.check(try rangedValue(of: range), id: member(index)) }
+      try checkMembers { check in
+        try forEachField(3, of: message) { try forEachField(1, of: $0) { try check(rangedValue(of: $0)) } }
+      }
     }
+  }
+
+  /// Checks a multiget's response. `forEachValue` must call its argument with each value.
+  @inline(__always)
+  func checkMembers(_ forEachValue: ((UnsafeRawBufferPointer) throws -> Void) throws -> Void) throws {
+    var found = 0
+    try forEachValue {
+      try Record.check($0, id: member(found))
+      found += 1
+    }
+    guard found == Self.multigetKeys else { throw BenchError("a multiget returned \(found) responses") }
   }
 
   /// Whether a response lacks one of the requested keys. An empty value is no miss.
@@ -151,11 +163,20 @@ package struct ServerOperation {
 /// Every occurrence of a length-delimited field.
 package func fields(_ number: Int, of message: UnsafeRawBufferPointer) throws -> [UnsafeRawBufferPointer] {
   var found: [UnsafeRawBufferPointer] = []
+  try forEachField(number, of: message) { found.append($0) }
+  return found
+}
+
+@inline(__always)
+private func forEachField(
+  _ number: Int, of message: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws -> Void
+)
+  throws
+{
   var reader = ProtoReader(message)
   while let tag = try reader.nextTag() {
-    if tag.field == number { found.append(try reader.bytes(tag)) } else { try reader.skip(tag) }
+    if tag.field == number { try body(reader.bytes(tag)) } else { try reader.skip(tag) }
   }
-  return found
 }
 
 /// Calls `body` with the key and the value of each pair of a RangeResponse, until it returns false.

@@ -59,15 +59,16 @@ extension ProtobufWire {
     }
   }
 
+  @inline(__always)
   static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws {
     try operation.check(message: body)
   }
 }
 
 /// A channel on which the protocol's handshake is complete.
-struct ServerConnection<Wire: ServerWire> {
+final class ServerConnection<Wire: ServerWire> {
   let channel: Channel
-  var wire: Wire
+  @exclusivity(unchecked) var wire: Wire
 
   init(_ access: ServerAccess, _ address: Address, depth: Int) throws {
     channel = try Channel(address, tls: access.tls, alpn: Wire.alpn)
@@ -80,7 +81,7 @@ struct ServerConnection<Wire: ServerWire> {
 
   /// The next complete response that has been received.
   @inline(__always)
-  mutating func nextResponse() throws -> WireResponse? {
+  func nextResponse() throws -> WireResponse? {
     while let response = try wire.parse(channel.unparsed, out: &channel.output) {
       channel.consume(response.byteCount)
       if response.slot >= 0 { return response }
@@ -225,18 +226,25 @@ struct RedisWire: ServerWire {
   }
 
   /// The bodies of an array's elements.
-  static func elements(_ body: UnsafeRawBufferPointer) throws -> [UnsafeRawBufferPointer] {
-    var (rest, found) = (body, [UnsafeRawBufferPointer]())
+  static func elements(_ array: UnsafeRawBufferPointer) throws -> [UnsafeRawBufferPointer] {
+    var found: [UnsafeRawBufferPointer] = []
+    try forEachElement(of: array) { found.append($0) }
+    return found
+  }
+
+  private static func forEachElement(of array: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws -> Void)
+    throws
+  {
+    var rest = array
     while let element = try reply(rest) {
-      found.append(element.body)
+      try body(element.body)
       rest = UnsafeRawBufferPointer(rebasing: rest[element.byteCount...])
     }
-    return found
   }
 
   static func check(_ body: UnsafeRawBufferPointer, _ operation: ServerOperation) throws {
     if operation.test == .get { return try Record.check(body, id: operation.id) }
     guard operation.test == .multiget else { return }
-    for (index, value) in try elements(body).enumerated() { try Record.check(value, id: operation.member(index)) }
+    try operation.checkMembers { try forEachElement(of: body, $0) }
   }
 }

@@ -12,6 +12,8 @@ extension YCSBTarget {
     switch setup.base {
     case .backend: return try make(BackendEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
     case .c: return try make(CEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
+    case .compressed:
+      return try make(CompressedEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
     case .lmdb: return try make(LMDBEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
     case .lmdbWriteMap:
       return try make(LMDBWriteMapEngine.self, setup, folder, most, durable, allowsConcurrentWriters: false)
@@ -24,7 +26,7 @@ extension YCSBTarget {
     _: Store.Type, _ setup: Setup<EngineName>, _ folder: String, _ most: UInt64, _ durable: Bool,
     allowsConcurrentWriters: Bool
   ) throws -> YCSBTarget {
-    let store = try Store(directory: folder, count: most, options: setup.words)
+    let store = try Store(directory: folder, count: most, options: setup.options)
     let writer = YCSBWriter(store, durable: durable, together: allowsConcurrentWriters)
     let configuration =
       [Store.configuration] + setup.words + (durable ? ["durable writes"] : []) + [Store.handicap].compactMap { $0 }

@@ -137,6 +137,7 @@ extension Analysis {
           [
             .text("configuration", place.label), .number("size", place.series.value, Metric.size.text),
             .number("per byte of data", place.bytesPerByte, twoDecimals),
+            .number("without free pages", place.usedBytesPerByte, twoDecimals),
             .text("note", place.participant.sizeCaveats.joined(separator: ", ")),
           ]
         }
@@ -159,4 +160,10 @@ extension Ranking.Entry {
 
   /// For a size on disk.
   var bytesPerByte: Double? { dataBytes.map { series.value / $0 } }
+
+  /// The same without free pages, which later writes reuse and no read touches.
+  var usedBytesPerByte: Double? {
+    guard let dataBytes, let used = participant.lines[0].fields.number("used_bytes") else { return nil }
+    return (0...1e18).contains(used) ? used / dataBytes : nil
+  }
 }

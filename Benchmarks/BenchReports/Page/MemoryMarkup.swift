@@ -26,15 +26,16 @@ struct MemoryMarkup {
     let hasRatios = ranking.places.contains { $0.bytesPerByte != nil }
     let rows = ranking.places.map { place in
       let notes = place.participant.sizeCaveats.map { " <small class=\"note\"><mark>\($0.markup)</mark></small>" }
-      let ratio = hasRatios ? "<td>\(place.bytesPerByte.map(twoDecimals) ?? "–")</td>" : ""
+      let ratios = [place.bytesPerByte, place.usedBytesPerByte].map { "<td>\($0.map(twoDecimals) ?? "–")</td>" }
       return """
         <tr class="\(looks.classes(place.label))"><th scope="row">\(looks.name(place.label))\(notes.joined())</th>
-        <td>\(Metric.size.text(place.series.value))</td>\(ratio)</tr>
+        <td>\(Metric.size.text(place.series.value))</td>\(hasRatios ? ratios.joined() : "")</tr>
         """
     }
+    let heads = ["Size"] + (hasRatios ? ["Per byte of data", "Without free pages"] : [])
     return """
       <table class="short"><caption>\(analysis.title(ofSizes: ranking).markup)</caption><thead><tr><th scope="col">Configuration</th>
-      <th scope="col">Size</th>\(hasRatios ? "<th scope=\"col\">Per byte of data</th>" : "")</tr></thead><tbody>\(rows.joined())</tbody></table>
+      \(heads.map { "<th scope=\"col\">\($0)</th>" }.joined())</tr></thead><tbody>\(rows.joined())</tbody></table>
       """
   }
 }

@@ -12,6 +12,10 @@ typedef struct MDB_val {
   size_t mv_size;
   void *mv_data;
 } MDB_val;
+typedef struct MDB_stat {
+  unsigned int ms_psize, ms_depth;
+  size_t ms_branch_pages, ms_leaf_pages, ms_overflow_pages, ms_entries;
+} MDB_stat;
 typedef enum MDB_cursor_op { MDB_NEXT = 8, MDB_SET_RANGE = 17 } MDB_cursor_op;
 #define MDB_SUCCESS 0
 #define MDB_NOTFOUND (-30798)

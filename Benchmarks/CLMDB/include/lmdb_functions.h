@@ -14,6 +14,7 @@
   F(int, mdb_env_open, (MDB_env *a, const char *b, unsigned int c, mdb_mode_t d), (a, b, c, d)) \
   F(int, mdb_env_set_flags, (MDB_env *a, unsigned int b, int c), (a, b, c)) \
   F(int, mdb_env_set_mapsize, (MDB_env *a, size_t b), (a, b)) \
+  F(int, mdb_env_stat, (MDB_env *a, MDB_stat *b), (a, b)) \
   F(int, mdb_env_sync, (MDB_env *a, int b), (a, b)) \
   F(int, mdb_get, (MDB_txn *a, MDB_dbi b, MDB_val *c, MDB_val *d), (a, b, c, d)) \
   F(int, mdb_put, (MDB_txn *a, MDB_dbi b, MDB_val *c, MDB_val *d, unsigned int e), (a, b, c, d, e)) \

@@ -18,7 +18,7 @@ typedef struct rocksdb_sstfilewriter_t rocksdb_sstfilewriter_t;
 typedef struct rocksdb_t rocksdb_t;
 typedef struct rocksdb_writebatch_t rocksdb_writebatch_t;
 typedef struct rocksdb_writeoptions_t rocksdb_writeoptions_t;
-enum { rocksdb_no_compression = 0 };
+enum { rocksdb_lz4_compression = 4 };
 
 #include "rocksdb_functions.h"
 

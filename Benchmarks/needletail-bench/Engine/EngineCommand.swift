@@ -8,7 +8,7 @@ struct EngineCommand: ParsableCommand {
     commandName: "engine", abstract: "Benchmarks the storage engine, LMDB and RocksDB without a server.",
     discussion: """
       --data-file compares Needletail, LMDB and RocksDB on your own records, in speed and size. Its defaults are one \
-      thread and the tests \(fileTests.joined(separator: ", ")).
+      thread and the tests \(fileTests.joined(separator: ", ")). `matrix real-data` also varies the memory.
 
       \(EngineTests.help)
 
@@ -16,11 +16,12 @@ struct EngineCommand: ParsableCommand {
       --memory, every read is timed, and the default engines include LMDB without read-ahead. `matrix cold` runs a \
       selection of such reads.
 
-      Engines: backend (Needletail), c (Needletail's C library), lmdb, lmdb-writemap, rocksdb and hash. hash is an \
-      in-memory table that shows the upper limit for read tests. --with adds a named configuration of an engine:
+      Engines: backend (Needletail's Swift API), c (its C API), compressed (a compressed tree), lmdb, lmdb-writemap, \
+      rocksdb and hash. hash is an in-memory table that shows the upper limit for read tests. Generated values are \
+      random, and do not compress. --with adds a named configuration of an engine:
         --with 'large=backend page-size=16384'
         --with 'cold=lmdb MDB_NORDAHEAD'
-        --with 'rocks=rocksdb write_buffer_size=268435456'
+        --with 'zstd=rocksdb compression=kZSTD'
 
       --processes N compares reader processes beside a writer, by default for backend and lmdb. Each read test runs \
       in three arrangements:
@@ -41,7 +42,8 @@ struct EngineCommand: ParsableCommand {
 
   @Option(help: MatrixFlags.dataFileHelp) var dataFile: String?
   @Option(help: MatrixFlags.shapeHelp) var shape: String?
-  @Option(help: "Number of records, such as 250k or 1M. The default is 1M.", transform: number) var n: UInt64?
+  @Option(help: MatrixFlags.countHelp(default: "1M")) var n: String?
+  @Option(help: MatrixFlags.requestsHelp) var requests: String?
   @Option(help: "Key size in bytes, at least 8, comma-separated.") var keySize: String?
   @Option(help: MatrixFlags.valueSizeHelp) var valueSize: String?
   @Option(help: "warm, or cold: reopen the store with its files evicted, and skip the warm-up.") var cache: String?
@@ -56,12 +58,20 @@ struct EngineCommand: ParsableCommand {
       """)
   var commitRate: String?
   @Option(help: "Tests, comma-separated. The default is all regular tests.") var tests: String?
-  @Option(help: "Engines, comma-separated. Without --with, the default is all installed engines except hash.")
+  @Option(
+    help:
+      "Engines, comma-separated. Without --with, the default is backend and the installed peers, and compressed for a data file."
+  )
   var engines: String?
   @Option(
     help: ArgumentHelp(
       "Add a named configuration of an engine. Repeatable.", valueName: "name=engine option …"))
   var with: [String] = []
+  @Option(
+    help: ArgumentHelp(
+      "Compare Needletail with this older library, as 'c' and 'c before'. Other engines run only if they are named.",
+      valueName: "libneedletail.so"))
+  var against: String?
   @Option(help: "Number of repetitions.") var reps = 5
   @Flag(help: "Repeat each read test while another thread overwrites records.")
   var writer = false
@@ -75,8 +85,8 @@ struct EngineCommand: ParsableCommand {
 
   func validate() throws {
     if csv, out == nil { throw ValidationError("--csv requires --out FILE") }
-    guard (1...400_000_000).contains(n ?? 1) else {
-      throw ValidationError("--n must be from 1 to 400000000: keys have nine digits")
+    guard list(n ?? "1").allSatisfy({ parseCount($0, 1...400_000_000) != nil }) else {
+      throw ValidationError("--n must be from 1 to 400000000, such as 250000, 250k or 1M")
     }
     _ = try shape.map { try parsed($0, "shape for --shape (\(RecordShape.names))", RecordShape.init) }
     guard thin >= 1 else { throw ValidationError("--thin must be at least 1") }
@@ -94,6 +104,7 @@ struct EngineCommand: ParsableCommand {
 
   private var testNames: [String] {
     if tests == nil, processes != nil { return ["get", "getfresh", "getsame"] }
+    if tests == nil, requests != nil { return ["get"] }
     guard let tests else { return dataFile == nil ? EngineTests.usual(inMatrix: false) : Self.fileTests }
     return list(tests).map(EngineTests.resolve)
   }
@@ -133,9 +144,10 @@ struct EngineCommand: ParsableCommand {
   private var hasDefaultEngines: Bool { engines == nil && with.isEmpty }
 
   private func parsedEngines() throws -> [Setup<EngineName>] {
-    let usual = EngineName.usual.filter { dataFile == nil || $0 != .lmdbWriteMap }
-    var all = try setups(engines, with, usual: processes == nil ? usual : [.backend, .lmdb], "engine")
-    if hasDefaultEngines, memory != nil || list(cache ?? "").contains("cold") {
+    let peers = dataFile == nil ? EngineName.usual : [.backend, .compressed, .lmdb, .rocksdb]
+    let usual = against != nil ? [.c] : processes == nil ? peers : [.backend, .lmdb]
+    var all = try setups(engines, with, usual: usual, "engine")
+    if hasDefaultEngines, against == nil, memory != nil || list(cache ?? "").contains("cold") {
       all.append(try Setup("lmdb-nordahead", .lmdb, ["MDB_NORDAHEAD"]))
     }
     // The first configuration is the baseline.
@@ -144,12 +156,12 @@ struct EngineCommand: ParsableCommand {
 
   func run() throws {
     let settings = Settings(flags: [
-      "data-file": dataFile, "n": n.map { "\($0)" }, "shape": shape, "key-size": keySize, "value-size": valueSize,
+      "data-file": dataFile, "n": n, "requests": requests, "shape": shape, "key-size": keySize, "value-size": valueSize,
       "cache": cache, "memory": memory,
     ])
     let engines = try (hasDefaultEngines ? parsedEngines().withoutMissingEngines() : parsedEngines()).flatMap {
       try $0.variants(settings)
-    }
+    }.adding(against: against)
     try engines.requireLibraries()
     var matrix = Matrix(name: "engine", subject: .engines(engines), tests: testNames, repetitions: reps)
     matrix.records = Matrix.Records(counts: [1_000_000])

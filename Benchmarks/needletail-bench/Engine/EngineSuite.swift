@@ -70,7 +70,10 @@ final class EngineSuite {
       deviceBytes = measured.deviceBytes
       return [measured]
     }
-    if test.store == .new { attempt.fields?.add("file_bytes", store.slot.fileBytes) }
+    if test.store == .new {
+      attempt.fields?.add("file_bytes", store.slot.fileBytes)
+      attempt.fields?.add("used_bytes", try store.slot.usedBytes)
+    }
     guard let deviceBytes else { return attempt }
     attempt.fields?.add("device_bytes", deviceBytes)
     attempt.text += "   \(readable(Double(deviceBytes)))B written to disk"
@@ -109,6 +112,14 @@ final class EngineSuite {
       outcome = try prepareAndRun(read, store, zipf)
       return outcome.parts
     }
+    if read.test.requests != nil {
+      let (gets, misses) = (outcome.parts.reduce(0) { $0 + $1.gets }, outcome.parts.reduce(0) { $0 + $1.misses })
+      attempt.fields?.add("requests", gets)
+      attempt.fields?.add("misses", misses)
+    }
+    if let cache = store.setup.blockCacheBytes(within: limit(of: read, store), fileBytes: slot.fileBytes) {
+      attempt.fields?.add("block_cache_bytes", cache)
+    }
     attempt.fields?.add("disk_bytes_read", diskBytesRead - readBefore)
     if read.readsDisk {
       let bytes = Double(outcome.parts[0].diskBytesRead) / Double(outcome.parts.reduce(0) { $0 + $1.operations })
@@ -127,9 +138,14 @@ final class EngineSuite {
     return attempt
   }
 
+  private func limit(of read: EngineRead, _ store: Store) -> Int? {
+    read.memoryShare?.bytes ?? store.setup.server.memory
+  }
+
   private func prepareAndRun(_ read: EngineRead, _ store: Store, _ zipf: Zipf?) throws -> ReadOutcome {
     let (setup, slot) = (store.setup, store.slot)
-    let group = try setup.server.memory.map { try MemoryGroup(name: "engine", bytes: $0) }
+    let limit = limit(of: read, store)
+    let group = try limit.map { try MemoryGroup(name: "engine", bytes: $0) }
     defer { withExtendedLifetime(group) {} }
     try group?.join()
     // A memory limit also evicts the store, because a cached page counts against the cgroup that first read it.
@@ -137,7 +153,8 @@ final class EngineSuite {
     let run = { try self.run(read, store, zipf) }
     if read.test.getsEachKeyOnce { return ReadOutcome(parts: try slot.whileClosed(evicts: evicts, run)) }
     if read.reopens { try slot.reopen(adding: read.inProcesses ? setup.base.sharing?.writer ?? [] : []) }
-    try evicts ? slot.evict() : slot.restore()
+    try evicts ? slot.evict(adding: setup.options(within: limit, fileBytes: slot.fileBytes)) : slot.restore()
+    if let limit, read.warmsUp { try slot.fill(memory: limit) }
     guard read.withWriter else { return ReadOutcome(parts: try run()) }
     // Overwrites store the same value again, so they do not change the checksum.
     let (parts, work) = try slot.withWriter(rate: read.commitRate, run)
@@ -148,13 +165,15 @@ final class EngineSuite {
     // The same seed for every engine and repetition.
     let (seed, setup) = (stableHash(read.test.name), store.setup)
     if read.test.getsEachKeyOnce {
-      return try inProcesses([ReaderJob(setup, directory: store.directory, read: read, seed: seed)])
+      let extra = setup.options(within: limit(of: read, store), fileBytes: store.slot.fileBytes)
+      return try inProcesses([ReaderJob(setup, adding: extra, directory: store.directory, read: read, seed: seed)])
     }
     guard read.inProcesses else { return try store.slot.read(read, seed: seed, zipf: zipf) {} }
-    let one = EngineRead(test: read.test, threads: 1, thin: read.thin, reopens: true)
+    var one = EngineRead(test: read.test, threads: 1, thin: read.thin, reopens: true)
     return try inProcesses(
       (0..<read.threads).map {
-        ReaderJob(
+        (one.process, one.processes) = ($0, read.threads)
+        return ReaderJob(
           setup, adding: setup.base.sharing?.reader ?? [], directory: store.directory, read: one,
           seed: ReadPlan.seed(seed, ofReader: $0))
       })
@@ -170,6 +189,12 @@ final class EngineSuite {
     var line = try session.fields(suite: "engine", store.setup, conditions: conditions)
     line.add("test", test)
     line.addRecords()
+    line.add("data_bytes", Record.totalBytes)
+    if read?.test.requests != nil { line.addRequests() }
+    if let share = read?.memoryShare {
+      line.add("memory_share", figure: share.value)
+      line.add("memory", share.bytes)
+    }
     line.add("threads", read?.threads ?? 1)
     if let read, read.inProcesses { line.add("processes", read.threads) }
     if let read, read.namesThin { line.add("thin", read.thin) }

@@ -6,7 +6,7 @@ enum BuiltIn {
     ("tls-cost", tlsCost), ("grpc", grpc), ("larger-than-memory", largerThanMemory), ("failover", failover),
     ("read-sweep", readSweep), ("range-sweep", rangeSweep), ("busy-poll", busyPoll), ("steady", steady),
     ("replica", replica), ("local", local), ("idle-readers", idleReaders), ("shapes", shapes), ("cold", cold),
-    ("regions", regions),
+    ("regions", regions), ("real-data", realData),
   ]
 
   private static let readPath = """
@@ -152,6 +152,26 @@ enum BuiltIn {
       - {tests: getfirst, cache: cold, records: {n: 200, value-size: 1MiB}}
     repetitions: 5
     budget: 270s
+
+    """
+
+  private static let realData = """
+    name: real-data
+    question: How large is each engine's store, and how fast are its reads as memory shrinks? Needs root.
+    records: {n: 200k}                # give --data-file: generated values do not compress
+    configurations:
+      lmdb:           {engine: lmdb, options: [MDB_NORDAHEAD]}
+      lmdb-readahead: {engine: lmdb}
+      backend:        {engine: backend}
+      compressed:     {engine: compressed}
+      rocksdb:        {engine: rocksdb}
+      rocksdb-zstd:                   # with a dictionary, which is RocksDB's smallest store
+        engine: rocksdb
+        options: [compression=kZSTD, "compression_opts={level=3;max_dict_bytes=112640;zstd_max_train_bytes=8388608}"]
+    tests: [load, get, miss, scan100]
+    loads:
+      - {memory-share: [1, 1/2, 1/4, 1/8], thin: 5}
+    repetitions: 5
 
     """
 

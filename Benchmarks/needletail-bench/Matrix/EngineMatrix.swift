@@ -13,10 +13,15 @@ struct EngineMatrix: Suite {
     let reads = ReadTest.all.filter { matrix.tests.contains($0.name) }.flatMap { test in
       matrix.loads.filter { $0.runs(test.name) && matrix.datasets(of: $0).contains(dataset) }.flatMap { load in
         load.threads.flatMap { threads in
-          load.isCold.map {
-            EngineRead(
-              test: test, threads: threads, withWriter: load.withWriter, isCold: $0, thin: load.thin,
-              inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens, isLimited: isLimited)
+          load.isCold.flatMap { isCold in
+            load.memoryShares.map { share in
+              var read = EngineRead(
+                test: test, threads: threads, withWriter: load.withWriter, isCold: isCold, thin: load.thin,
+                inProcesses: load.inProcesses, commitRate: load.commitRate, reopens: reopens,
+                isLimited: isLimited || share != nil)
+              read.memoryShare = share
+              return read
+            }
           }
         }
       }
@@ -45,23 +50,46 @@ struct EngineMatrix: Suite {
     return plan
   }
 
-  func prepare(_ session: Session) throws { try session.writeHeader() }
+  func prepare(_ session: Session) throws {
+    // Without root, fail before the stores are loaded.
+    if matrix.limitsEngineMemory { _ = try MemoryGroup(name: "engine", bytes: MemoryShare.bytesMin) }
+    try session.writeHeader()
+  }
 
   func measure(_ dataset: Dataset, _ session: Session) throws {
     try session.use(engines.limitingKeys(of: dataset))
+    if dataset.source == .generated, engines.contains(where: { $0.base == .compressed }) {
+      session.output.progress(
+        "warning: generated values are random, and do not compress; give your own with --data-file")
+    }
     // The plan cannot know the number of records in a file.
     session.pace.expect(seconds(dataset, n: Record.count) - seconds(dataset, n: dataset.count))
     let suite = try EngineSuite(engines, session, matrix.repetitions, details: dataset.details(among: matrix.datasets))
     defer { suite.close() }
     let (loads, overwrites) = (writes.filter { $0.store != .loaded }, writes.filter { $0.store == .loaded })
-    try session.run(loads.map(suite.step) + reads(of: dataset).map(suite.step) + overwrites.map(suite.step))
+    try session.run(
+      loads.map(suite.step) + measurableReads(of: dataset, session).map(suite.step) + overwrites.map(suite.step))
+  }
+
+  private func measurableReads(of dataset: Dataset, _ session: Session) -> [EngineRead] {
+    let all = reads(of: dataset)
+    let small = all.compactMap(\.memoryShare).filter { $0.bytes < MemoryShare.bytesMin }
+    guard let least = small.map(\.value).min() else { return all }
+    let needed = Double(Record.count) * Double(MemoryShare.bytesMin) / least / Double(Record.totalBytes)
+    session.output.progress(
+      "warning: the records have only \(readable(bytes: Record.totalBytes)), and a memory limit must be at least "
+        + "\(readable(bytes: MemoryShare.bytesMin)). Skipped: \(small.map(\.summary).distinct.joined(separator: "; ")). "
+        + "To measure these too, add --n \(Int(needed * 1.1 / 1_000) + 1)k")
+    return all.filter { !($0.memoryShare.map(small.contains) ?? false) }
   }
 }
 
 extension Setup<EngineName> {
   var engineSummary: String {
     let limit = server.memory.map { ["in \(readable(bytes: $0))"] } ?? []
-    return ([label + ":", base.rawValue] + words + limit + (directory.map { ["dir", $0] } ?? [])).joined(separator: " ")
+    return
+      ([label + ":", base.rawValue] + words + (program.map { ["from", $0] } ?? []) + limit
+      + (directory.map { ["dir", $0] } ?? [])).joined(separator: " ")
   }
 
   /// One configuration for each memory limit.

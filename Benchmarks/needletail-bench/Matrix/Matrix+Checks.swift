@@ -15,6 +15,7 @@ extension Matrix {
     for dataset in datasets where dataset.keySize != nil {
       try require(Dataset(shape: dataset.shape).hasComputedKeys, "the shape \(dataset.shape) takes no 'key-size'")
     }
+    try checkInputFiles()
     if case .engines(let engines) = subject { return try check(engines) }
     if hasScenarios { return try checkScenarios() }
     try checkRecords()
@@ -25,7 +26,18 @@ extension Matrix {
     for load in loads { try check(load) }
   }
 
-  private var hasUniformRecords: Bool { datasets.allSatisfy { $0.source == .generated && $0.valueSizes.isConstant } }
+  private var hasUniformRecords: Bool {
+    requests == nil && datasets.allSatisfy { $0.source == .generated && $0.valueSizes.isConstant }
+  }
+
+  private func checkInputFiles() throws {
+    try require(requests == nil || tests.contains("get"), "'requests' has the keys of the test get: add it to 'tests'")
+    try require(requests == nil || distributions == nil, "'requests' cannot be combined with 'distribution'")
+    let pipes = datasets.flatMap(\.pipes)
+    try require(
+      pipes.distinct.count == pipes.count,
+      "a pipe can be read only once, for one dataset: save the data file and the requests to files")
+  }
 
   /// Drops the `floor` server if it cannot run the matrix. It is only a reference, and must not block the other
   /// servers.
@@ -65,7 +77,9 @@ extension Matrix {
 
   private func check(_ engines: [Setup<EngineName>]) throws {
     let isLimited = engines.contains { $0.server.memory != nil }
-    let evicts = isLimited || loads.contains { $0.isCold.contains(true) }
+    try require(
+      !isLimited || loads.allSatisfy { $0.memoryShares == [nil] }, "'memory' cannot be combined with 'memory-share'")
+    let evicts = limitsEngineMemory || loads.contains { $0.isCold.contains(true) }
     if loads.contains(where: \.inProcesses) {
       try require(!evicts && !hasYCSBWorkloads, "reader processes take no 'memory', 'cache: cold' or YCSB workload")
       for setup in engines {
@@ -100,10 +114,8 @@ extension Matrix {
       try require(
         !test.getsEachKeyOnce || !load.inProcesses && !load.withWriter,
         "\(test.name) has the store to itself in a new process, so it takes no 'processes' or 'writer'")
-      guard case .file(let path) = (load.records ?? records).source else { continue }
-      var status = stat()
       try require(
-        !["-", "/dev/stdin"].contains(path) && (stat(path, &status) != 0 || status.st_mode & S_IFMT != S_IFIFO),
+        datasets(of: load).allSatisfy(\.pipes.isEmpty),
         "the reader processes of \(test.name) read the data file again, so it cannot be a pipe: save it to a file")
     }
   }
@@ -204,5 +216,15 @@ extension Matrix {
     try require(
       kills == 0 || !load.withWriter,
       "'writer' cannot be combined with kill-leader: use a test with writes, such as ycsb-b")
+  }
+}
+
+extension Dataset {
+  /// The paths of its input files that cannot be read twice.
+  fileprivate var pipes: [String] {
+    [file, requests].compactMap { $0 == "-" ? "/dev/stdin" : $0 }.filter { path in
+      var status = stat()
+      return path == "/dev/stdin" || stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFIFO
+    }
   }
 }

@@ -21,9 +21,9 @@ extension Matrix {
     if !servers.isEmpty, try settings.boolean("existing") == true {
       records.source = .existing
     } else if let path = try settings.path("data-file") {
-      records.source = .file(path)
+      // The number of generated records does not apply to a file.
+      (records.source, records.counts) = (.file(path), nil)
     }
-    if case .file = records.source { return }
     records.counts = try settings.counts("n", 1...400_000_000)?.map(UInt64.init) ?? records.counts
     guard records.source == .generated else { return }
     records.shapes = try settings.choices("shape") ?? records.shapes
@@ -54,6 +54,8 @@ extension Matrix {
       }
       if !settings.has(field) { tests = [] }
     }
+    requests = try settings.path("requests") ?? requests
+    if tests.isEmpty, workloadFile == nil, requests != nil { tests = ["get"] }
     guard !servers.isEmpty else {
       if tests.isEmpty, workloadFile == nil { tests = EngineTests.usual(inMatrix: true) }
       if hasYCSBWorkloads {

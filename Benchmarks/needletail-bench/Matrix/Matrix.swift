@@ -15,6 +15,8 @@ struct Matrix {
   /// The numbers of keys per range.
   var limits: [Int]?
   var distributions: [Distribution]?
+  /// The path of a file with the keys of the test `get`.
+  var requests: String?
   var loads: [Load] = []
   var repetitions = 10
   var seconds = 1.0
@@ -58,6 +60,8 @@ struct Matrix {
     var threads = [1]
     /// Divides the operation count of an engine's read tests.
     var thin = 1
+    /// An engine's memory limits. Nil is no limit.
+    var memoryShares: [MemoryShare?] = [nil]
     /// Selects among the matrix's read tests of engines. Nil selects all.
     var tests: [String]?
     /// Replaces the matrix's records, for engines.
@@ -93,6 +97,12 @@ struct Matrix {
   /// Empty for a matrix of engines.
   var servers: [Setup<ServerName>] { if case .servers(let setups) = subject { setups } else { [] } }
 
+  /// Whether a configuration or a load of engines has a memory limit.
+  var limitsEngineMemory: Bool {
+    guard case .engines(let engines) = subject else { return false }
+    return engines.contains { $0.server.memory != nil } || loads.contains { $0.memoryShares != [nil] }
+  }
+
   /// Whether it has a YCSB workload.
   var hasYCSBWorkloads: Bool { workloadFile != nil || tests.contains(where: YCSBMatrix.testNames.contains) }
 
@@ -116,6 +126,7 @@ struct Matrix {
     let prefix = servers.contains(where: \.server.isTarget) ? records.prefix ?? Dataset.targetPrefix : records.prefix
     let shapes = records.shapes ?? [workloadFile != nil || servers.isEmpty && hasYCSBWorkloads ? .ycsb : .pods]
     var all = [Dataset(prefix: prefix, source: records.source)]
+    all[0].requests = requests
     func vary<Value>(_ path: WritableKeyPath<Dataset, Value>, _ values: [Value]) {
       all = all.flatMap { dataset in
         values.map { value in
@@ -128,6 +139,8 @@ struct Matrix {
     // A data file replaces all generated records.
     if case .file = records.source {
       all[0].shape = shapes.count == 1 ? shapes[0] : .pods
+      all[0].resizesFile = records.counts != nil
+      if let counts = records.counts { vary(\.count, counts) }
       return all
     }
     vary(\.shape, shapes)
@@ -147,6 +160,7 @@ struct Matrix {
         (distributions ?? [workload.distribution]).map { distribution in
           var workload = workload
           (workload.limit, workload.distribution) = (limit, distribution)
+          workload.replaysRequests = requests != nil && workload.test == .get
           return workload
         }
       }

@@ -107,10 +107,7 @@ struct MatrixCommand: ParsableCommand {
         ? ScenarioMatrix(matrix: matrix, serversUnderTest: servers)
         : ServerMatrix(matrix: matrix, serversUnderTest: servers)
     }
-    if options.against != nil {
-      throw BenchError("--against supports only servers; for engines, use `compare` on two runs")
-    }
-    let engines = all.withoutMissingEngines()
+    let engines = try all.withoutMissingEngines().adding(against: options.against)
     if engines.isEmpty { throw BenchError("none of the engines is installed") }
     return matrix.hasYCSBWorkloads
       ? YCSBMatrix(matrix: matrix, engines: engines) : EngineMatrix(matrix: matrix, engines: engines)
@@ -122,9 +119,10 @@ struct MatrixCommand: ParsableCommand {
       "\($0.setup.label) \($0.setup.summary) \(Machine.sha256($0.program) ?? "")"
         + ($0.replicaProgram.flatMap { Machine.sha256($0) } ?? "")
     }
+    let binaries = [Binary.own?.path] + suite.engines.compactMap(\.program)
     let programs =
       servers.isEmpty
-      ? suite.engines.map(\.engineSummary) + [Binary.own.flatMap { Machine.sha256($0.path) } ?? ""] : servers
+      ? suite.engines.map(\.engineSummary) + binaries.map { $0.flatMap(Machine.sha256) ?? "" } : servers
     let matrix = suite.matrix
     let workloads = matrix.tests + [matrix.workloadFile?.workload.mix ?? ""]
     let words = matrix.datasets.map(\.summary) + ["\(matrix.seconds)"] + workloads + programs

@@ -16,7 +16,7 @@ extension Matrix {
     let top = try Settings(
       node, line: 1, "a matrix",
       [
-        "name", "question", "ask", "records", "configurations", "test", "tests", "limit", "distribution",
+        "name", "question", "ask", "records", "configurations", "test", "tests", "limit", "distribution", "requests",
         "workload-file", "operations", "loads", "repetitions", "seconds", "budget",
       ], directory: directory)
     self.init(name: try top.value("name", "a word") { $0 } ?? name, subject: try Self.subject(top, flags))
@@ -78,7 +78,9 @@ extension Matrix {
         throw BenchError("line \(one.line): two configurations have the name '\(one.name)'")
       }
       if settings.has("engine") {
-        engines += try (setup(one, settings, "engine") as Setup<EngineName>).variants(settings)
+        var setup: Setup<EngineName> = try setup(one, settings, "engine")
+        if setup.base.usesCAPI { setup.program = try settings.path("program") }
+        engines += try setup.variants(settings)
       } else if settings.has("target") {
         servers += try Setup(target: settings, named: one.name).variants(settings)
       } else {
@@ -135,7 +137,7 @@ extension Matrix {
       }
       let engineNames =
         ["threads", "processes", "writer", "commit-rate", "cache", "thin"]
-        + (hasYCSBWorkloads ? [] : ["tests", "records"])
+        + (hasYCSBWorkloads ? [] : ["tests", "records", "memory-share"])
       return try engineLoad(top.nested(node, line: line, "a load of engines", engineNames))
     }
   }
@@ -151,6 +153,8 @@ extension Matrix {
     load.commitRate = rate ?? (load.inProcesses && load.withWriter ? BackgroundWriter.defaultRate : nil)
     load.thin = try settings.value("thin", "a number from 1 to 1000") { parseCount($0, 1...1_000) } ?? 1
     try load.readCache(settings)
+    load.memoryShares =
+      try settings.values("memory-share", "a share of the data such as 1/4", MemoryShare.init) ?? [nil]
     let reads = tests.filter(EngineTests.isRead)
     let expected = "some of the matrix's read tests (\(reads.joined(separator: ", ")))"
     load.tests = try settings.values("tests", expected) { reads.contains($0) ? $0 : nil }

@@ -17,6 +17,20 @@ struct MatrixFlags: ParsableArguments {
     """
   }
 
+  static var requestsHelp: ArgumentHelp {
+    ArgumentHelp(
+      "The test get reads this file's keys, one per line, in order and repeatedly. Absent keys count as misses.",
+      valueName: "file")
+  }
+
+  static func countHelp(default count: String) -> ArgumentHelp {
+    ArgumentHelp(
+      """
+      Number of records, such as 250k or 1M. The default is \(count), or all of --data-file. A data file's records are \
+      sampled, or repeated with a suffix on each key.
+      """)
+  }
+
   private static func switchHelp(_ text: String) -> ArgumentHelp {
     ArgumentHelp(text + " The value is optional: 'no,yes' measures both.", valueName: "no,yes")
   }
@@ -27,6 +41,7 @@ struct MatrixFlags: ParsableArguments {
     String?
   @Option(help: "Distribution of the requested keys: uniform, zipfian, latest, or hot (100 keys).")
   var distribution: String?
+  @Option(help: requestsHelp) var requests: String?
   @Option(help: "Open-loop rates in requests/s, comma-separated, such as 500,20k.") var rates: String?
   @Option(
     help: ArgumentHelp(
@@ -47,7 +62,7 @@ struct MatrixFlags: ParsableArguments {
   @Option(help: "Events during each measurement: kill-leader@10s, compact@T, defrag@T, snapshot@T.")
   var events: String?
 
-  @Option(help: "Number of records, such as 250k or 1M. The default is 100k.") var n: String?
+  @Option(help: countHelp(default: "100k")) var n: String?
   @Option(help: shapeHelp) var shape: String?
   @Option(help: "Key size in bytes, at least 8.") var keySize: String?
   @Option(help: valueSizeHelp) var valueSize: String?
@@ -104,7 +119,7 @@ struct MatrixFlags: ParsableArguments {
       flags: [
         "tests": tests, "workload-file": workloadFile, "limit": limit, "distribution": distribution, "rates": rates,
         "seconds": seconds, "client-threads": clientThreads, "cache": cache, "interval": interval, "events": events,
-        "beside": beside, "within": within, "n": n,
+        "requests": requests, "beside": beside, "within": within, "n": n,
         "shape": shape, "key-size": keySize, "value-size": valueSize, "data-file": dataFile, "prefix": prefix,
         "existing": text(existing), "reads": reads?.replacing(/\bboth\b/, with: "linearizable,serializable"),
         "members": members, "rtt": rtt, "leader": leader,

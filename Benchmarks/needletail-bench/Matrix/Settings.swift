@@ -14,7 +14,6 @@ final class Settings {
   /// What a setting needs in order to take effect.
   private static let requirements = [
     "limit": "the test range", "rates": "an open loop", "distribution": "tests other than multiget",
-    "n": "generated or existing records, without 'data-file'",
     "shape key-size value-size": "generated records, without 'data-file' or 'existing'",
     "data-file": "no 'existing'", "dir flags": "an engine, or a server that the benchmark starts", "cert key": "TLS",
     "protocol cacert user insecure-skip-tls-verify max-write-bytes": "a target",
@@ -22,7 +21,8 @@ final class Settings {
     "tls auth members replicas endpoint socket memory":
       "a server that the benchmark starts; a target has TLS with https://",
     "operations": "engines and a YCSB workload",
-    "reads": "needletail or etcd", "seconds": "servers", "program under": "a server that the benchmark starts",
+    "reads": "needletail or etcd", "seconds": "servers", "under": "a server that the benchmark starts",
+    "program": "a server that the benchmark starts, or the engine c or compressed",
     "options": "no 'flags' or 'target'", "server": "no 'engine' or 'target'", "test": "no 'tests'",
   ]
 

@@ -11,8 +11,9 @@ struct InterruptedRun {
   private(set) var order = 1
   private(set) var seconds = 0.0
   private(set) var done: [MeasurementID: Int] = [:]
-  private(set) var dataHashes: Set<String> = []
 
+  /// The hashes of the input files, by field and number of records.
+  private var hashes: [String: [Int: String]] = [:]
   private let whole: Data
   private let target: (partial: String, path: String)
 
@@ -37,9 +38,19 @@ struct InterruptedRun {
     (self.head, self.run) = (head, run)
     for line in lines.dropFirst() {
       done[MeasurementID(line, repetition: line["rep"] as? Int ?? 0), default: 0] += 1
-      if let hash = line["data_hash"] as? String { dataHashes.insert(hash) }
+      for field in ["data_hash", "requests_hash"] {
+        if let hash = line[field] as? String { hashes[field, default: [:]][line["n"] as? Int ?? 0] = hash }
+      }
       order = max(order, ((line["order"] as? Int) ?? 0) + 1)
       seconds = max(seconds, (line["at_s"] as? Double) ?? 0)
+    }
+  }
+
+  /// Throws if the results have another hash in `field`. With `n`, only those for that many records count.
+  func checkUnchanged(_ path: String, field: String, hash: UInt64, n: UInt64? = nil) throws {
+    let earlier = hashes[field, default: [:]].filter { n == nil || n == UInt64(exactly: $0.key) }
+    guard earlier.values.allSatisfy({ $0 == String(hash, radix: 16) }) else {
+      throw BenchError("\(path) has changed since the interrupted run: omit --resume to start again")
     }
   }
 

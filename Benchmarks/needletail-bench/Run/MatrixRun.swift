@@ -8,7 +8,10 @@ import Foundation
 struct RunOptions: ParsableArguments {
   @Option(help: "Write the JSON lines to this file instead of standard output.") var out: String?
   @Flag(help: "Also write the results as a CSV file next to the --out file.") var csv = false
-  @Option(help: "Also run each Needletail configuration with this older binary, as 'NAME before'.")
+  @Option(
+    help:
+      "Also run each Needletail configuration with this older binary, or for engines libneedletail.so, as 'NAME before'."
+  )
   var against: String?
   @Option(help: "Path of the needletail binary. The default is the one next to needletail-bench.") var needletail:
     String?
@@ -55,7 +58,9 @@ struct MatrixRun {
     // Foundation and Dispatch start threads for child processes and signals, and wait forever if they cannot.
     try FreeMemory.require(32 << 20, for: "the benchmark's own threads", under: FreeMemory.virtual)
     var suite = suite
-    for case .file(let path) in suite.matrix.datasets.map(\.source) { try options.checkOutput(spares: path) }
+    for case let path? in suite.matrix.datasets.flatMap({ [$0.file, $0.requests] }) {
+      try options.checkOutput(spares: path)
+    }
     if options.csv, let out = options.out { try CSVExport.checkReplaceable(beside(Output.target(out).path, ".csv")) }
     try suite.askForPasswords()
     let (session, datasets) = (try Session(suite, self), suite.matrix.datasets)

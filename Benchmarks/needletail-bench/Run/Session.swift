@@ -69,15 +69,36 @@ final class Session {
     if dataset.source == .generated, let warning = dataset.valueSize?.distortion(count: Record.count) {
       output.progress("warning: " + warning)
     }
-    guard case .file(let path) = dataset.source, let table = Record.table else { return }
-    guard former?.dataHashes.isSubset(of: [String(table.hash, radix: 16)]) != false else {
-      throw BenchError("\(path) has changed since the interrupted run: omit --resume to start again")
-    }
+    if let path = dataset.file, let table = Record.table { try announce(table, from: path) }
+    if let path = dataset.requests, let requests = Record.requests { try announce(requests, from: path) }
+  }
+
+  private func announce(_ table: RecordTable, from path: String) throws {
+    try former?.checkUnchanged(
+      path, field: "data_hash", hash: table.hash, n: Record.dataset.resizesFile ? Record.count : nil)
     output.progress(
-      "the data file has \(counted("\(Record.count)", "record")), with keys of \(Record.keyLength) bytes and values of "
+      "the data file has \(counted("\(table.originalCount ?? Int(Record.count))", "record")), with keys of \(Record.keyLength) bytes and values of "
         + "\(readable(bytes: Record.valueLength)) on average")
+    if let original = table.originalCount {
+      let how = original > Record.count ? "sampled" : "repeated with a suffix on each key"
+      output.progress("they are \(how) to make \(counted("\(Record.count)", "record"))")
+    }
     if table.skipped > 0 {
-      output.progress("warning: " + Analysis.skipWarning("\(table.skipped)", "\(dataset.keyLengthMax)"))
+      output.progress("warning: " + Analysis.skipWarning("\(table.skipped)", "\(Record.dataset.keyLengthMax)"))
+    }
+  }
+
+  private func announce(_ requests: Requests, from path: String) throws {
+    try former?.checkUnchanged(path, field: "requests_hash", hash: requests.hash)
+    let absent = Record.isKnown ? ", of which \(grouped("\(requests.absent)")) have no record" : ""
+    output.progress("the requests file has \(counted("\(requests.count)", "key"))\(absent)")
+    if requests.absent == requests.count, Record.isKnown {
+      output.progress(
+        "warning: every get will miss; each line of \(path) must be one key, without quotes or other fields")
+    }
+    if requests.skipped > 0 {
+      output.progress(
+        "warning: \(path) has \(counted("\(requests.skipped)", "line")) too long for a key, which the run skips")
     }
   }
 
@@ -151,11 +172,21 @@ extension JSONLine {
       add("existing_prefix", dataset.keyPrefix)
       add("existing_limit", Int(dataset.count))
     }
-    if case .file(let path) = dataset.source, path != "-" { add("data_file", (path as NSString).lastPathComponent) }
+    if let path = dataset.file, path != "-" { add("data_file", (path as NSString).lastPathComponent) }
+    if let original = table.originalCount { add("source_records", original) }
     add("data_hash", String(table.hash, radix: 16))
     guard table.skipped > 0 else { return }
     add("skipped_records", table.skipped)
     add("key_bytes_max", dataset.keyLengthMax)
+  }
+
+  /// Adds the fields that describe the current requests file.
+  mutating func addRequests() {
+    guard let path = Record.dataset.requests, let requests = Record.requests else { return }
+    add("distribution", "file")
+    if path != "-" { add("requests_file", (path as NSString).lastPathComponent) }
+    add("requests_hash", String(requests.hash, radix: 16))
+    add("request_keys", requests.count)
   }
 
   /// A checksum adds up bytes of the records. For the user's records it is hashed and shortened, to reveal none.

@@ -106,7 +106,11 @@ extension ServerSuite {
     line.add("connections", load.shape.connections)
     line.add("depth", load.shape.depth)
     if let limit = load.workload.limit { line.add("limit", limit) }
-    line.add("distribution", load.workload.distribution.rawValue)
+    if load.workload.replaysRequests {
+      line.addRequests()
+    } else {
+      line.add("distribution", load.workload.distribution.rawValue)
+    }
     line.add("client_threads", load.clientThreads)
     line.add("cache", load.isCold ? "cold" : "warm")
     line.add("loop", load.rate == nil && !load.isSearch ? "closed" : "open")
