@@ -56,7 +56,7 @@ def test_library_lacks_a_function(bench: Bench, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("module", "header", "constants"), [
     ("CLMDB", "lmdb.h", "MDB_NEXT == 8 && MDB_SET_RANGE == 17 && MDB_SUCCESS == 0 && MDB_NOTFOUND == -30798"),
-    ("CRocksDB", "rocksdb/c.h", "rocksdb_no_compression == 0"),
+    ("CRocksDB", "rocksdb/c.h", "rocksdb_lz4_compression == 4"),
 ])
 def test_declarations_match_the_library(module: str, header: str, constants: str) -> None:
     """The compiler rejects a second declaration of a function with other types."""

@@ -2,7 +2,6 @@
 
 import base64
 import itertools
-import os
 import subprocess
 from collections import Counter
 from pathlib import Path
@@ -12,10 +11,9 @@ from benchrun import Bench, Run
 from browser import Browser, program
 from launcher import FAST_ELECTIONS, Launcher, etcd
 
-LIBRARY = os.path.abspath(os.environ.get("NEEDLETAIL_LIB") or Path(__file__).parents[2] / ".build-lib")
 READS = ["get", "getfresh", "getsame", "multiget", "zipf", "miss", "seek", "scan100", "full", "count"]
 WRITES = ["load", "bulk", "queue", "ow1000", "ow1000sync", "churn", "churnzipf", "churnseq", "commit1", "commit100"]
-WRITERS = ["backend", "c", "lmdb", "lmdb-writemap", "rocksdb"]
+WRITERS = ["backend", "c", "compressed", "lmdb", "lmdb-writemap", "rocksdb"]
 EXTREMES = {
     "mixed": {b"\0": b"", b"a": b"1", b"a\0": b"", b"k" * 510: b"12345678", b"k" * 511: b"v" * 300, b"\xff" * 511: b""},
     "one-short-key": {b"a": b""},
@@ -33,7 +31,7 @@ def save(bench: Bench, records: dict[bytes, bytes]) -> str:
 
 
 def engine(bench: Bench, flags: str) -> Run:
-    return bench.measure(f"engine --reps 1 --thin 100 {flags}", LD_LIBRARY_PATH=LIBRARY)
+    return bench.measure(f"engine --reps 1 --thin 100 {flags}")
 
 
 def test_every_format_gives_the_same_records(bench: Bench, launcher: Launcher, tmp_path: Path) -> None:
@@ -67,7 +65,7 @@ def test_a_directory_is_rejected_with_advice(bench: Bench) -> None:
 
 def test_all_engines_skip_keys_that_one_cannot_store(bench: Bench) -> None:
     run = engine(bench, f"--tests load --data-file {save(bench, {b'k' * length: b'value' for length in (1, 511, 512, 5000)})}")
-    assert run.values("label", "n", "skipped_records") == [(label, 2, 2) for label in ("backend", "lmdb", "rocksdb")]
+    assert run.values("label", "n", "skipped_records") == [(label, 2, 2) for label in ("backend", "compressed", "lmdb", "rocksdb")]
     for text in (run.text, bench.call("report out.jsonl")):
         assert "skip 2 records" in text and "511 bytes" in text
 
