@@ -53,7 +53,8 @@ private func requestPhrases(_ results: [ConfigurationResults]) -> [String] {
     let share = absent > 0 && absent < 0.005 ? "under 1 %" : percent(absent)
     // With several files, the names of the loads have only the hash.
     let hash = files.count > 1 ? " (\(Load(fields).phrase("requests_hash")))" : ""
-    return "gets of the \(counted(fields.text("request_keys"), "key")) in the file \(fields.text("requests_file"))"
+    let source = fields["requests_file"] == nil ? "from standard input" : "in the file " + fields.text("requests_file")
+    return "gets of the \(counted(fields.text("request_keys"), "key")) \(source)"
       + hash + (absent.isFinite ? ", \(share) absent" : "")
   }.sorted()
 }

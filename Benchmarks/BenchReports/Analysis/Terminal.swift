@@ -17,7 +17,8 @@ extension Analysis {
     guard let first else { return (start + warnings.map { "! " + $0 }).joined(separator: "\n") }
     var lines = start + goalsText + memoryText
     let tables = requested.isEmpty ? [] : rankings.filter { $0.figure.isLatency || $0.load.isSearch }
-    for ranking in (tables.isEmpty ? [first] : tables) + upstreamRankings.prefix(Self.linesMax) {
+    let main = isInShareTable(first.load) ? [] : [first]
+    for ranking in (tables.isEmpty ? main : tables) + upstreamRankings.prefix(Self.linesMax) {
       // The answer replaces the main ranking's sentence.
       lines += ["", ranking.isSame(as: first) ? title(of: ranking) : sentence(ranking)]
       lines += table(ranking).aligned.map { "  " + $0 }

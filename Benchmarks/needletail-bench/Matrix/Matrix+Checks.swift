@@ -51,7 +51,8 @@ extension Matrix {
     guard !isSuited, !others.isEmpty, others.count < servers.count else { return }
     subject = .servers(others)
     warnings.append(
-      "floor is skipped: it runs only get, on generated records of one size, without events, writer or cold cache")
+      "floor is skipped: it runs only get, on generated records of one size, without requests, events, writer or cold cache"
+    )
   }
 
   mutating func warnAboutPartialEffects(of flags: Settings) {

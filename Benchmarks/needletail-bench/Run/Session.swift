@@ -90,7 +90,7 @@ final class Session {
 
   private func announce(_ requests: Requests, from path: String) throws {
     try former?.checkUnchanged(path, field: "requests_hash", hash: requests.hash)
-    let absent = Record.isKnown ? ", of which \(grouped("\(requests.absent)")) have no record" : ""
+    let absent = Record.isKnown ? ", \(grouped("\(requests.absent)")) of them without a record" : ""
     output.progress("the requests file has \(counted("\(requests.count)", "key"))\(absent)")
     if requests.absent == requests.count, Record.isKnown {
       output.progress(

@@ -69,6 +69,7 @@ final class ServerSuite {
     let trials = try setups.filter { !load.without.contains($0.label) }.map { setup in
       Trial(
         label: setup.label, fields: try fields(load, setup), seconds: load.expected,
+        // Events and inserts change the work of later measurements.
         isRepeatable: load.events.isEmpty && load.workload.mix?.inserts != true,
         isPossible: { self.admits(load, self.server(setup)) },
         attempt: { [self] repetition in
