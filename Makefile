@@ -259,7 +259,7 @@ build-bench: build ## Build needletail-bench too
 bench: deps-test build-bench ## Compare the servers' read performance, in up to 15 minutes; writes to .build-bench (MATRIX=name: another matrix)
 	perf/bench
 
-figures: ## Measure the published figures, as root and in about 40 minutes, and rewrite README and docs (ONLY=name,name; AGAIN=1; PROGRAMS=dir; ETCD=file; ROCKSDB=dir)
+figures: ## Measure the published figures, as root and in about an hour, and rewrite README and docs (ONLY=name,name; AGAIN=1; PROGRAMS=dir; ETCD=file; ROCKSDB=dir)
 	SWIFT='$(SWIFT)' perf/figures $(if $(ONLY),--only '$(ONLY)') $(if $(AGAIN),--again) \
 		$(if $(PROGRAMS),--programs '$(PROGRAMS)') $(if $(ETCD),--etcd '$(ETCD)') $(if $(ROCKSDB),--rocksdb '$(ROCKSDB)')
 

@@ -1,5 +1,6 @@
 """perf/figures in a tiny checkout, with a stub of needletail-bench."""
 
+import hashlib
 import json
 import os
 import random
@@ -15,24 +16,26 @@ from report import histogram, written
 ROOT = Path(__file__).resolve().parents[2]
 # stub.json overrides the defaults. `foreign_cpu` applies to the last measurement of puts.
 BENCH = r"""#!/usr/bin/env python3
-import json, pathlib, subprocess, sys
-stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1, "rate": 1000, "replica": "0123456789ab"}
+import json, os, pathlib, re, subprocess, sys
+stub = {"commit": "0123456789ab", "build": "release", "missing": "", "foreign_cpu": 0.1, "rate": 1000, "replica": "0123456789ab", "fields": {}}
 stub |= json.loads(pathlib.Path(__file__).with_name("stub.json").read_text())
 labels = sorted({"needletail", "needletail-grpc", "etcd", "valkey"} - {stub["missing"]})
 if sys.argv[1] == "--version":
     print("Git SHA:", stub["commit"])
 elif "--print" in sys.argv:
-    print("configurations:\n  valkey: {server: valkey}")
+    print("configurations:\n  rocksdb: {engine: rocksdb}")
 elif sys.argv[1] == "report":
     pathlib.Path(sys.argv[-1]).write_text("<html/>\n")
 elif "--dry-run" in sys.argv:
-    print("configurations:", *(f"  {label}: {label}" for label in labels), sep="\n")
+    matrix = pathlib.Path(sys.argv[2]).read_text() if sys.argv[2].endswith(".yaml") else "  rocksdb: {engine: rocksdb}"
+    print(re.sub(f"  {stub['missing']}:.*", "", matrix))
 else:
     etcd = subprocess.getoutput(sys.argv[sys.argv.index("--etcd") + 1]) if "--etcd" in sys.argv else ""
     header = {"schema": 3, "commit": stub["commit"], "build": stub["build"], "cpu": "CPU", "cores": 2, "kernel": "6.1",
-              "args": " ".join(sys.argv[1:]), "programs": {"etcd": {"version": etcd, "replica_commit": stub["replica"]}}}
+              "args": " ".join(sys.argv[1:]), "libraries": os.environ.get("LD_LIBRARY_PATH"),
+              "programs": {"etcd": {"version": etcd, "replica_commit": stub["replica"]}}}
     rows = [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "rep": 1, "ops_per_s": stub["rate"],
-             "n": 100, "server_cpu_us_per_request": 2, "foreign_cpu": 0} for label in labels]
+             "n": 100, "server_cpu_us_per_request": 2, "foreign_cpu": 0} | stub["fields"] for label in labels]
     if "puts" in sys.argv[2]:
         rows[-1]["foreign_cpu"] = stub["foreign_cpu"]
     pathlib.Path(sys.argv[sys.argv.index("--out") + 1]).write_text("".join(json.dumps(row) + "\n" for row in [header, *rows]))
@@ -96,6 +99,7 @@ def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
     script(tmp_path / ".build-stub/needletail-bench", BENCH)
     script(tmp_path / ".build-stub/etcd", "#!/bin/sh\necho etcd Version: 30.10.1\n")
     script(tmp_path / ".build-old/etcd", "#!/bin/sh\necho etcd Version: 30.9.2\n")
+    script(tmp_path / ".build-stub/librocksdb.so", "")
     rebuild(tmp_path, "0123456789ab")
     git(tmp_path, "init", "--quiet")
     git(tmp_path, "add", ".")
@@ -255,6 +259,7 @@ def test_modified_checkout_is_rejected(checkout: Path) -> None:
     ({"commit": "0123456789ab with changes"}, "unmodified checkout"),
     ({"build": "debug"}, "debug build"),
     ({"only": "other"}, "unknown measurement other"),
+    ({"only": "puts,engine"}, "engine: set ROCKSDB to"),
 ])
 def test_rejected_run_stores_nothing(checkout: Path, stub: dict, message: str) -> None:
     done = measure(checkout, rate=2000, **stub)
@@ -294,6 +299,76 @@ def test_named_etcd_replaces_the_newest(checkout: Path) -> None:
     assert measure(checkout, "puts", "--etcd", ".build-old/etcd").returncode == 0
     assert "etcd 30.9.2." in (checkout / "README.md").read_text()
     assert str(checkout) not in (checkout / "perf/results/puts.jsonl").read_text()
+
+
+def header_of(checkout: Path, name: str) -> dict:
+    return json.loads((checkout / f"perf/results/{name}.jsonl").read_text().partition("\n")[0])
+
+
+def test_only_measurements_of_rocksdb_get_its_directory(checkout: Path) -> None:
+    done = measure(checkout, "engine,puts", "--rocksdb", ".build-stub")
+    assert done.returncode == 0, done.stderr
+    assert header_of(checkout, "engine")["libraries"] == str(checkout / ".build-stub")
+    assert header_of(checkout, "puts")["libraries"] == os.environ.get("LD_LIBRARY_PATH")
+
+
+def test_rocksdb_with_assertions_is_not_stored(checkout: Path) -> None:
+    done = measure(checkout, "engine", "--rocksdb", ".build-stub", fields={"label": "rocksdb", "handicap": "a build with assertions"})
+    assert done.returncode == 1 and "engine: rocksdb is a build with assertions: set ROCKSDB" in done.stderr
+    assert git(checkout, "status", "--porcelain") == ""
+
+
+def test_real_data_is_the_largest_list_of_packages(checkout: Path) -> None:
+    stanzas = ["Package: a\nMaintainer: Zoë", "Package: b\nDescription: one\n two"]
+    lists = checkout / ".build-old"
+    (lists / "main").write_text("\n\n".join(stanzas) + "\n\n", encoding="utf-8")
+    (lists / "updates").write_text("Package: c\n")
+    script(lists / "apt-get", f"#!/bin/sh\nprintf '%s\\t%s\\n' {lists}/updates 12-updates {lists}/main 12.1\n")
+    done = measure(checkout, "real-data", "--rocksdb", ".build-stub")
+    assert done.returncode == 0, done.stderr
+    header = header_of(checkout, "real-data")
+    assert header["package_list"] == {"name": "Debian 12.1", "sha256": hashlib.sha256((lists / "main").read_bytes()).hexdigest()}
+    data_file = checkout / header["args"].partition("--data-file ")[2].split()[0]
+    assert [*map(json.loads, data_file.read_bytes().splitlines())] == [{"key": key, "value": value} for key, value in zip("ab", stanzas)]
+    script(lists / "apt-get", "#!/bin/sh\n")
+    assert "run `apt-get update`" in measure(checkout, "real-data", "--rocksdb", ".build-stub").stderr
+
+
+def store(checkout: Path, name: str, rows: list[dict], **header: object) -> None:
+    lines = [header_of(checkout, "gets") | header, *({"n": 100, "rep": 1} | row for row in rows)]
+    (checkout / f"perf/results/{name}.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+
+
+def test_real_data_compares_both_kinds_of_trees_with_the_best_peer(checkout: Path) -> None:
+    engines = {"lmdb": (160, 10), "lmdb-readahead": (160, 5), "backend": (120, 20), "compressed": (50, 80), "rocksdb": (25, 40)}
+    store(checkout, "real-data", [
+        {"label": label, "engine": label, "data_bytes": 100} | fields for label, (size, rate) in engines.items()
+        for fields in ({"test": "load", "used_bytes": size}, {"test": "get", "memory_share": 0.125, "ops_per_s": rate},
+                       {"test": "get", "memory_share": 1, "ops_per_s": 100})], package_list={"name": "Debian 12.1"})
+    size, everything, eighth = cells(checkout, "docs/performance.md", "real-data")
+    assert size[1:] == ["1.20", "0.500", "1.60", "1.60", "0.250", "4.80× the size", "2.00× the size"]
+    assert everything[0] == "gets, memory for all"
+    assert eighth == ["gets, memory for 1/8", "20.0", "80.0", "5.00", "10.0", "40.0", "0.500× (0.500–0.500)", "2.00× (2.00–2.00)"]
+    page = (checkout / "docs/performance.md").read_text()
+    assert "| LMDB | LMDB without read-ahead |" in page and "The packages of Debian 12.1." in page
+
+
+@pytest.mark.parametrize("bound, expected", [(False, "3.00× (3.00–3.00)"), (True, "10.0× (10.0–10.0) per CPU second")])
+def test_client_bound_rate_has_no_ratio(checkout: Path, bound: bool, expected: str) -> None:
+    store(checkout, "replica", [
+        {"label": server, "server": server, "test": "get", "connections": 1, "depth": 1, "reads": "linearizable", "replicas": replicas,
+         "ops_per_s": rate, "server_cpu_us_per_request": cpu, "upstream_cpu_us_per_request": 1, "client_bound": bound and rate > 100}
+        for server, replicas, rate, cpu in (("etcd", 0, 100, 20), ("etcd", 1, 300, 2), ("floor", 0, 400, 1))])
+    replica, floor = cells(checkout, "docs/performance.md", "replica")
+    assert replica[2] == expected and floor[:2] == ["No work: get, 1 × 1", f"400{' †' * bound} (1.00 µs)"]
+
+
+@pytest.mark.parametrize("bound, expected", [(False, ["gets/s", "1.00 k"]), (True, ["CPU time", "2.00 µs"])])
+def test_headline_has_no_client_bound_rate(checkout: Path, bound: bool, expected: list[str]) -> None:
+    engine_rows(checkout, "first", {"a": {"backend": 1}})
+    store(checkout, "gets", [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "ops_per_s": 1000,
+                              "server_cpu_us_per_request": 2, "client_bound": bound and label != "etcd"} for label in ("needletail-grpc", "etcd")])
+    assert cells(checkout, "README.md", "headline")[1][1:3] == expected
 
 
 def test_python_has_the_commit_of_its_sources(checkout: Path) -> None:

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from .headline import headline
-from .measure import check_report, measure, newest_etcd, prepare, sources, write_report
+from .measure import Peers, check_report, measure, newest_etcd, prepare, sources, write_report
 from .picture import picture
 from .results import PICTURE, ROOT, FigureError, Unpublishable, mixed_commits
 from .tables import TABLES
@@ -66,6 +66,7 @@ def run() -> None:
     mode.add_argument("--only", metavar="NAMES", help="run only these measurements, comma-separated")
     parser.add_argument("--programs", metavar="DIR", type=Path, help="use the release binaries in DIR instead of building")
     parser.add_argument("--etcd", metavar="FILE", type=Path, help="compare with this etcd instead of the newest on PATH or in .venv-test")
+    parser.add_argument("--rocksdb", metavar="DIR", type=Path, help="the directory of a librocksdb.so without assertions; measurements of RocksDB require it")
     parser.add_argument("--again", action="store_true", help="discard what these binaries have already measured, instead of resuming")
     options = parser.parse_args()
     problems = []
@@ -73,11 +74,11 @@ def run() -> None:
         write_report(options.programs.resolve())
     elif not options.check and not options.render:
         names = options.only.split(",") if options.only else sources()
-        etcd = options.etcd.absolute() if options.etcd else newest_etcd()
-        programs = prepare(names, options.programs, etcd)
+        peers = Peers(options.etcd.absolute() if options.etcd else newest_etcd(), options.rocksdb and options.rocksdb.absolute())
+        programs = prepare(names, options.programs, peers)
         for name in names:
             try:
-                measure(name, programs, etcd, options.again)
+                measure(name, programs, peers, options.again)
             except FigureError as error:
                 problems.append(f"not stored: {error}")
     if problems := problems + render(options.check):

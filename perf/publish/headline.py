@@ -1,7 +1,7 @@
 """The README's table: one line for each use, beside the system that its users know."""
 
 from .results import Row, load, where
-from .tables import FROM_DISK, by_horizon, by_load, by_mode, by_put_rate, fastest, grouped, latency, markdown, rate, speed
+from .tables import FROM_DISK, by_horizon, by_load, by_mode, by_put_rate, cpu_time, fastest, grouped, is_client_bound, latency, markdown, rate, speed
 
 # Needletail's results, and those of the comparison system.
 Pair = tuple[list[Row], list[Row]]
@@ -9,12 +9,6 @@ Pair = tuple[list[Row], list[Row]]
 
 def worst(pairs: dict[str, Pair]) -> tuple[str, Pair]:
     return min(pairs.items(), key=lambda item: speed(item[1][0]) / speed(item[1][1]))
-
-
-def lower_bound(rows: list[Row]) -> str:
-    """The README has no footnote for a client that was the limit."""
-    text = rate(rows)
-    return f"≥ {text.removesuffix(' †')}" if text.endswith("†") else text
 
 
 def engine_line(use: str, quantity: str, pair: Pair) -> list[str]:
@@ -33,7 +27,8 @@ def served() -> list[str]:
     rows = by_load("gets")
     busiest = where(rows, connections=rows[-1]["connections"], depth=rows[-1]["depth"])
     ours, etcd = (where(busiest, label=label) for label in ("needletail-grpc", "etcd"))
-    return ["Served get, on one CPU", "gets/s", lower_bound(ours), f"etcd {etcd[0]['version']}: {lower_bound(etcd)}"]
+    quantity, cell = ("CPU time", cpu_time) if is_client_bound(ours + etcd) else ("gets/s", rate)
+    return ["Served get, on one CPU", quantity, cell(ours), f"etcd {etcd[0]['version']}: {cell(etcd)}"]
 
 
 def at_a_follower() -> list[str]:

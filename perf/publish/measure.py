@@ -11,30 +11,39 @@ import shlex
 import shutil
 import subprocess
 from pathlib import Path
+from typing import NamedTuple
 
-from .results import PICTURE, PICTURED, RESULTS, ROOT, FigureError, Row, is_disturbed, is_exact, read, stamp, validate
+from .packages import PACKAGES, write_packages
+from .results import PICTURE, PICTURED, RESULTS, ROOT, FigureError, Row, Unpublishable, is_disturbed, is_exact, read, stamp, validate
 
 PUBLISHED = ROOT / "perf/published"
-# Matrices that needletail-bench has built in, and the flags that give them realistic keys.
-BUILT_IN = [PICTURED, "replica"]
-BUILT_IN_FLAGS = ["--shape", "kubernetes"]
+# The only matrix that is published as needletail-bench has it built in. It runs on PACKAGES.
+REAL_DATA = "real-data"
 # The measurements that are no matrices, and their commands.
 SCRIPTS = {
     "python": ".venv-test/bin/python perf/python-reads --records 1000000 --gets 200000 --rounds 5",
     "duplicates-python": ".venv-test/bin/python perf/python-duplicates --rounds 5",
 }
+ROCKSDB_REMEDY = "set ROCKSDB to the directory of a librocksdb.so without assertions, such as conda-forge's"
 REPORT = "docs/latency.html"
 GENERATED = ["perf/results", "README.md", "docs/performance.md", PICTURE, REPORT]
 # Git's pathspec for everything else.
 SOURCES = [".", *(f":!{path}" for path in GENERATED)]
 
 
+class Peers(NamedTuple):
+    """The comparison systems that the user can name: etcd's binary, and the directory of RocksDB's library."""
+
+    etcd: Path | None
+    rocksdb: Path | None
+
+
 def sources() -> list[str]:
-    return sorted([*BUILT_IN, *SCRIPTS, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
+    return sorted([REAL_DATA, *SCRIPTS, *(path.stem for path in PUBLISHED.glob("*.yaml"))])
 
 
-def run(*command: str | Path, capture: bool = False, directory: Path = ROOT) -> str:
-    done = subprocess.run(command, cwd=directory, text=True, stdout=subprocess.PIPE if capture else None)
+def run(*command: str | Path, capture: bool = False, env: dict[str, str] | None = None) -> str:
+    done = subprocess.run(command, cwd=ROOT, env=env, text=True, stdout=subprocess.PIPE if capture else None)
     if done.returncode:
         raise FigureError(f"{shlex.join(map(str, command))} exited with status {done.returncode}\n{done.stdout or ''}".strip())
     return done.stdout or ""
@@ -60,24 +69,33 @@ def newest_etcd() -> Path | None:
 
 def definition(name: str, programs: Path) -> str:
     """The text of a matrix, or the command of a script."""
-    if name in BUILT_IN:
+    if name == REAL_DATA:
         return run(programs / "needletail-bench", "matrix", name, "--print", capture=True)
     return SCRIPTS.get(name) or (PUBLISHED / f"{name}.yaml").read_text()
 
 
-def uses_etcd(name: str, programs: Path) -> bool:
-    return re.search(r"server: +etcd", definition(name, programs)) is not None
+def peers_of(name: str, programs: Path, peers: Peers) -> Peers:
+    """Only those that the measurement runs. RocksDB's directory can have other libraries, which no server must load."""
+    used = re.findall(r"(?:server|engine): +(\w+)", definition(name, programs))
+    if "rocksdb" in used and not (peers.rocksdb and (peers.rocksdb / "librocksdb.so").exists()):
+        raise FigureError(f"{name}: {ROCKSDB_REMEDY}")
+    return Peers(peers.etcd if "etcd" in used else None, peers.rocksdb if "rocksdb" in used else None)
 
 
-def matrix(name: str, programs: Path, etcd: Path | None) -> list[str | Path]:
+def environment(peers: Peers) -> dict[str, str]:
+    return os.environ | ({"LD_LIBRARY_PATH": str(peers.rocksdb)} if peers.rocksdb else {})
+
+
+def matrix(name: str, programs: Path, peers: Peers) -> list[str | Path]:
     command: list[str | Path] = [programs / "needletail-bench", "matrix"]
-    command += [name, *BUILT_IN_FLAGS] if name in BUILT_IN else [f"perf/published/{name}.yaml"]
-    return [*command, "--etcd", etcd] if etcd and uses_etcd(name, programs) else command
+    command += [name, "--data-file", PACKAGES] if name == REAL_DATA else [f"perf/published/{name}.yaml"]
+    return [*command, "--etcd", peers.etcd] if peers.etcd else command
 
 
-def check_peers(name: str, programs: Path, etcd: Path | None) -> None:
+def check_peers(name: str, programs: Path, peers: Peers) -> None:
     """A matrix skips a comparison system that is missing."""
-    plan = subprocess.run([*matrix(name, programs, etcd), "--dry-run"], cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    plan = subprocess.run([*matrix(name, programs, peers), "--dry-run"], cwd=ROOT, env=environment(peers), text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if plan.returncode:
         raise FigureError(f"{name}: {plan.stdout.strip()}")
     labels = re.findall(r'^  "?([^"\n:]+)"?: +\{(?:server|engine):', definition(name, programs), re.M)
@@ -132,10 +150,12 @@ def foreign_cpu(before: tuple[float, float]) -> float:
     return round(max(0, foreign / max(total, 5)), 3)
 
 
-def run_matrix(name: str, programs: Path, etcd: Path | None, out: Path) -> None:
+def run_matrix(name: str, programs: Path, peers: Peers, data: Row, out: Path) -> None:
     running, before = out.with_name(f"{name}.running.jsonl"), cpu_seconds()
-    run(*matrix(name, programs, etcd), "--out", running.relative_to(ROOT), "--resume")
+    run(*matrix(name, programs, peers), "--out", running.relative_to(ROOT), "--resume", env=environment(peers))
     header, *rows = read(running)
+    if handicapped := next((row for row in rows if "handicap" in row), None):
+        raise Unpublishable(name, f"{handicapped['label']} is {handicapped['handicap']}: {ROCKSDB_REMEDY}")
     # The command line would publish the paths of this machine.
     header["args"] = re.sub(r"--etcd \S+", "--etcd etcd", header["args"])
     # Some tests do not record foreign_cpu. They get that of the whole run.
@@ -144,7 +164,7 @@ def run_matrix(name: str, programs: Path, etcd: Path | None, out: Path) -> None:
     # The next run repeats only the disturbed measurements.
     write(running, [header, *(row for row in rows if not is_disturbed(header | row))])
     validate(name, header, rows)
-    write(out, [header, *rows])
+    write(out, [header | data, *rows])
 
 
 def run_script(name: str, programs: Path, out: Path) -> None:
@@ -159,6 +179,11 @@ def run_script(name: str, programs: Path, out: Path) -> None:
     write(out, [header, *rows])
 
 
+def write_data(name: str) -> Row:
+    """Writes the measurement's data file, if it has one. Returns the fields of the header that identify the data."""
+    return {"package_list": write_packages()} if name == REAL_DATA else {}
+
+
 def build() -> None:
     """Binaries of the same sources are kept: new ones would have another commit than the stored results."""
     if is_current(ROOT / ".build/release"):
@@ -168,7 +193,7 @@ def build() -> None:
     run("make", "deps-test", "build-bench")
 
 
-def prepare(names: list[str], programs: Path | None, etcd: Path | None) -> Path:
+def prepare(names: list[str], programs: Path | None, peers: Peers) -> Path:
     """Rejects a run that cannot succeed. Returns the directory of the binaries."""
     if unknown := set(names) - set(sources()):
         raise FigureError(f"unknown measurement {', '.join(sorted(unknown))}: expected {', '.join(sources())}")
@@ -180,7 +205,8 @@ def prepare(names: list[str], programs: Path | None, etcd: Path | None) -> Path:
     built = built_commit(directory)
     for name in names:
         if name not in SCRIPTS:
-            check_peers(name, directory, etcd)
+            write_data(name)
+            check_peers(name, directory, peers_of(name, directory, peers))
     if scripts := [name for name in names if name in SCRIPTS]:
         if not has_sources_of(built):
             raise FigureError(f"{scripts[0]}: the module is built from the checkout, but the binaries are of other sources: check out {built}")
@@ -188,10 +214,11 @@ def prepare(names: list[str], programs: Path | None, etcd: Path | None) -> Path:
     return directory
 
 
-def measure(name: str, programs: Path, etcd: Path | None, again: bool) -> None:
+def measure(name: str, programs: Path, peers: Peers, again: bool) -> None:
     """Stores the result if it is accepted. With the same binaries and settings, a measurement resumes instead of starting again."""
-    binaries = [programs / "needletail", programs / "needletail-bench", *([etcd] if etcd and uses_etcd(name, programs) else [])]
-    inputs = b"".join(binary.read_bytes() for binary in binaries) + definition(name, programs).encode()
+    peers, data = peers_of(name, programs, peers), write_data(name)
+    binaries = [programs / "needletail", programs / "needletail-bench", peers.etcd, peers.rocksdb and peers.rocksdb / "librocksdb.so"]
+    inputs = b"".join(binary.read_bytes() for binary in binaries if binary) + f"{definition(name, programs)}{data}".encode()
     out = ROOT / ".build-bench/figures" / hashlib.sha256(inputs).hexdigest()[:12] / f"{name}.jsonl"
     if again and out.parent.exists():
         shutil.rmtree(out.parent)
@@ -200,7 +227,7 @@ def measure(name: str, programs: Path, etcd: Path | None, again: bool) -> None:
         if name in SCRIPTS:
             run_script(name, programs, out)
         else:
-            run_matrix(name, programs, etcd, out)
+            run_matrix(name, programs, peers, data, out)
     shutil.copyfile(out, RESULTS / out.name)
     if name == PICTURED:
         write_report(programs)

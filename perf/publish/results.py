@@ -174,9 +174,11 @@ def sentences(rows: list[Row]) -> str:
         facts.append(", ".join(versions) + ".")
     if len(shapes := distinct(row.get("shape", "") for row in rows)) == 1 and shapes != ["pods"]:
         facts.append(f"Shape `{shapes[0]}`.")
+    if packages := header.get("package_list"):
+        facts.append(f"The packages of {packages['name']}.")
     if python := header.get("python"):
         facts.append(f"CPython {python}.")
-    if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put")) == 1:
+    if len(levels := distinct(row.get("reads", "") for row in rows if row["test"] != "put" and row["label"] != "floor")) == 1:
         facts.append(f"{levels[0].capitalize()} reads.")
     for row in rows:
         if pinned := re.search(r"servers on (\S+), client on ([\d,-]+)", row.get("config", "")):

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable
+from fractions import Fraction
 from functools import partial
 from statistics import median
 
@@ -10,11 +11,12 @@ from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, i
 Cell = Callable[[list[Row]], str]
 # The titles of columns, in their order. Other labels follow as they are.
 SYSTEMS = {
-    "backend": "Needletail", "small-pages": "Needletail without huge pages",
+    "backend": "Needletail", "compressed": "Needletail, compressed", "small-pages": "Needletail without huge pages",
     "needletail": "Needletail, native", "needletail-grpc": "Needletail, gRPC",
     "lmdb": "LMDB", "lmdb-nordahead": "LMDB without read-ahead",
-    "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "etcd": "etcd {}", "valkey": "Valkey {}",
+    "py-lmdb": "py-lmdb", "rocksdb": "RocksDB", "rocksdb-zstd": "RocksDB, zstd", "etcd": "etcd {}", "valkey": "Valkey {}", "floor": "No work",
 }
+OUR_ENGINES = ["backend", "compressed"]
 PICTURED_SERVERS = {
     "etcd": "etcd, gRPC", "valkey": "Valkey", "needletail gRPC": "Needletail, gRPC", "needletail TCP": "Needletail, native protocol",
     "needletail Unix socket": "Needletail, native, Unix socket", "needletail local": "Needletail, local read",
@@ -24,11 +26,11 @@ TESTS = {
     "get": "gets", "getfresh": "gets, one transaction each", "multiget": "keys in batches of 16", "scan100": "records in scans of 100",
     "multiget256": "keys in batches of 256", "scan10k": "records in scans of 10,000", "full": "records in a full scan",
     "load": "random inserts, one sync", "churn": "overwrites with concurrent syncs",
-    "commit1": "durable commits of 1 record",
+    "commit1": "durable commits of 1 record", "miss": "gets of missing keys",
 }
 # The measurements of reads from disk.
 FROM_DISK = ["uncached", "larger-than-memory"]
-CLIENT_BOUND = "† The client was over 90% busy in at least one repetition, so the server may be faster."
+CLIENT_BOUND = "† The client was over 90% busy in at least one repetition, so the server may be faster. Compare CPU times."
 
 
 def digits(value: float) -> str:
@@ -52,8 +54,12 @@ def speed(rows: list[Row]) -> float:
     return middle(rows, "ops_per_s")
 
 
+def is_client_bound(rows: list[Row]) -> bool:
+    return any(row.get("client_bound") for row in rows)
+
+
 def rate(rows: list[Row]) -> str:
-    return scaled(speed(rows), "", "k", "M") + " †" * any(row.get("client_bound") for row in rows)
+    return scaled(speed(rows), "", "k", "M") + " †" * is_client_bound(rows)
 
 
 def cpu_time(rows: list[Row]) -> str:
@@ -75,9 +81,13 @@ def size(field: str) -> Cell:
 
 
 def ratio(rows: list[Row], baseline: list[Row]) -> str:
-    """The ratio of the medians, and the range of the ratios of single repetitions."""
-    each = [speed([row]) / speed(other) for row in rows if (other := where(baseline, rep=row["rep"]))]
-    return f"{digits(speed(rows) / speed(baseline))}× ({digits(min(each))}–{digits(max(each))})"
+    """The ratio of the medians, and the range of the ratios of single repetitions. A rate that the client limited has no ratio."""
+    def merit(own: list[Row]) -> float:
+        return 1 / middle(own, "server_cpu_us_per_request") if by_cpu_time else speed(own)
+
+    by_cpu_time = is_client_bound(rows + baseline)
+    each = [merit([row]) / merit(other) for row in rows if (other := where(baseline, rep=row["rep"]))]
+    return f"{digits(merit(rows) / merit(baseline))}× ({digits(min(each))}–{digits(max(each))})" + " per CPU second" * by_cpu_time
 
 
 def system_title(row: Row) -> str:
@@ -151,7 +161,7 @@ def large_values() -> str:
 
 
 def memory() -> str:
-    rows = [row for row in load("gets") if row["label"] != "needletail"]
+    rows = [row for row in load("gets") if row["label"] not in ("needletail", "floor")]
     return table(rows, [f"{rows[0]['n']:,} keys", *systems(rows).values()], [
         ["resident memory, with reclaimable file pages", *across(rows, rows, size("rss_bytes"))],
         ["anonymous memory", *across(rows, rows, size("rss_anonymous_bytes"))]])
@@ -208,11 +218,14 @@ def replica() -> str:
     def line(title: str, group: list[Row]) -> list[str]:
         behind, alone = where(group, replicas=1), [row for row in group if not row.get("replicas")]
         share = middle(behind, "upstream_cpu_us_per_request") / middle(alone, "server_cpu_us_per_request")
-        return [title, rate(behind), ratio(behind, alone), f"{digits(100 * share)}%" if share >= 0.001 else "below 0.1%"]
+        return [title, cost(behind), ratio(behind, alone), f"{digits(100 * share)}%" if share >= 0.001 else "below 0.1%"]
 
-    rows = sorted(where(by_load("replica"), server="etcd"), key=lambda row: row["reads"])
-    return table(rows, [f"{rows[0]['n']:,} keys", "gets/s through the replica", "÷ etcd alone (range)", "etcd's CPU time per get ÷ etcd alone"], (
-        line(title, group) for title, group in grouped(rows, lambda row: f"{row['reads']} {load_title(row)}").items()))
+    measured = by_load("replica")
+    rows = sorted(where(measured, server="etcd"), key=lambda row: row["reads"])
+    head = [f"{rows[0]['n']:,} keys", "gets/s through the replica (CPU time per get)", "÷ etcd alone (range)", "etcd's CPU time per get ÷ etcd alone"]
+    return table(rows, head, [
+        *(line(title, group) for title, group in grouped(rows, lambda row: f"{row['reads']} {load_title(row)}").items()),
+        *([f"{SYSTEMS['floor']}: {title}", cost(group), "–", "–"] for title, group in grouped(where(measured, label="floor"), load_title).items())])
 
 
 def shape_ratios(name: str, label: str, test: str) -> dict[str, float]:
@@ -230,7 +243,7 @@ def shapes(name: str, *tests: str) -> str:
 
 def fastest(rows: list[Row], engine: str = "") -> list[Row]:
     """The results of the fastest comparison system, or of the fastest configuration of one."""
-    return max((where(rows, label=label) for label in systems(rows) if label != "backend" and label.startswith(engine)), key=speed)
+    return max((where(rows, label=label) for label in systems(rows) if label not in OUR_ENGINES and label.startswith(engine)), key=speed)
 
 
 def by_horizon(rows: list[Row]) -> dict[str, list[Row]]:
@@ -251,6 +264,28 @@ def from_disk(name: str) -> str:
         [line, *across(rows, group, rate), ratio(where(group, label="backend"), fastest(group))] for line, group in by_horizon(rows).items()))
 
 
+def real_data() -> str:
+    def size_per_byte(own: list[Row]) -> float:
+        return middle(own, "used_bytes") / middle(own, "data_bytes")
+
+    def title(row: Row) -> str:
+        share = Fraction(row["memory_share"]).limit_denominator(100)
+        return f"{test_title(row)}, memory for {'all' if share == 1 else share}"
+
+    # Unlike the matrices of perf/published, the built-in one calls LMDB without read-ahead `lmdb`.
+    labels = {"lmdb": "lmdb-nordahead", "lmdb-readahead": "lmdb"}
+    rows = [row | {"label": labels.get(row["label"], row["label"])} for row in load("real-data")]
+    loads, reads = where(rows, test="load"), [row for row in rows if row["test"] != "load"]
+    sizes = {label: size_per_byte(where(loads, label=label)) for label in systems(rows)}
+    smallest = min(size for label, size in sizes.items() if label not in OUR_ENGINES)
+    head = [f"{rows[0]['n']:,} records of {scaled(middle(loads, 'data_bytes') / 1e6, 'MB', 'GB')}, per second", *systems(rows).values(),
+            *(f"{SYSTEMS[label]} ÷ the best other (range)" for label in OUR_ENGINES)]
+    return table(rows, head, [
+        ["size: bytes in use per byte of data", *map(digits, sizes.values()), *(f"{digits(sizes[label] / smallest)}× the size" for label in OUR_ENGINES)],
+        *([line, *across(rows, group, rate), *(ratio(where(group, label=label), fastest(group)) for label in OUR_ENGINES)]
+          for line, group in grouped(sorted(reads, key=lambda row: (row["test"], -row["memory_share"])), title).items())])
+
+
 def duplicates() -> str:
     def cell(rows: list[Row], field: str = "ops_per_s") -> str:
         return f"{digits(middle(where(rows, label='backend'), field) / middle(where(rows, label='py-lmdb'), field))}×"
@@ -265,7 +300,7 @@ def duplicates() -> str:
 def get_latency() -> str:
     rows = where(load(PICTURED), test="get")
     return table(rows, ["one client's gets", "p50, p99"], (
-        [title, latency(own)] for label, title in PICTURED_SERVERS.items() if (own := where(rows, label=label))))
+        [title, latency(own)] for label, title in (PICTURED_SERVERS | {"floor": SYSTEMS["floor"]}).items() if (own := where(rows, label=label))))
 
 
 def by_mode(rows: list[Row]) -> dict[str, list[Row]]:
@@ -324,10 +359,10 @@ def thresholds() -> str:
 
 TABLES: dict[str, Callable[[], str]] = {
     "latency": get_latency, "machine": lambda: origin(load(PICTURED)[0]["header"]), "network": network, "distant-member": distant_member,
-    **{name: partial(servers, name) for name in ("gets", "puts", "cluster")},
+    **{name: partial(servers, name) for name in ("gets", "puts", "cluster", "cluster-puts")},
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     "kubernetes-writes": kubernetes_writes, "cold-ranges": cold_ranges,
     "shapes": partial(shapes, "shapes", "get", "seek", "scan100", "load", "queue"), "first": partial(shapes, "first", "getfirst", "getseq"),
     **{name: partial(engines, name) for name in ("engine", "engine-writes")}, **{name: partial(from_disk, name) for name in FROM_DISK},
-    "python": partial(engines, "python", "py-lmdb"), "duplicates": duplicates, "thresholds": thresholds,
+    "python": partial(engines, "python", "py-lmdb"), "duplicates": duplicates, "real-data": real_data, "thresholds": thresholds,
 }

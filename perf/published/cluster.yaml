@@ -1,10 +1,11 @@
 name: cluster
-question: How does a cluster compare with etcd's?
+question: How do a cluster's gets compare with etcd's?
 records: {n: 20k, shape: kubernetes}
 configurations:
   needletail-grpc: {server: needletail-grpc, members: 3}
   etcd:            {server: etcd, members: 3}
-tests: [get, put]
+  floor:           {server: floor}
+test: get
 loads:
   - {loop: closed, connections: 1, depth: 1}
   - {loop: closed, connections: 64, depth: 16}

@@ -6,6 +6,6 @@ configurations:
   backend: {engine: backend}
   small-pages: {engine: backend, options: [huge-pages=no]}
   rocksdb: {engine: rocksdb}
-tests: [get, getfresh, multiget, scan100]
+tests: [get, getfresh, multiget, miss, scan100]
 loads: [{threads: 1, thin: 4}]
 repetitions: 5

@@ -5,6 +5,7 @@ configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}
   valkey:          {server: valkey}
+  floor:           {server: floor}
   # Last, because the other servers finish their background work during its long load.
   etcd:            {server: etcd}
 test: get

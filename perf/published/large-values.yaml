@@ -5,6 +5,7 @@ configurations:
   needletail:      {server: needletail}
   needletail-grpc: {server: needletail-grpc}
   valkey:          {server: valkey}
+  floor:           {server: floor}
 test: get
 loads: [{loop: closed, connections: 64, depth: 16}]
 repetitions: 5
