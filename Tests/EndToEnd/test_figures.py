@@ -340,17 +340,17 @@ def store(checkout: Path, name: str, rows: list[dict], **header: object) -> None
 
 
 def test_real_data_compares_both_kinds_of_trees_with_the_best_peer(checkout: Path) -> None:
-    engines = {"lmdb": (160, 10), "lmdb-readahead": (160, 5), "backend": (120, 20), "compressed": (50, 80), "rocksdb": (25, 40)}
+    engines = {"lmdb": (160, 10), "backend": (120, 20), "compressed": (50, 80), "rocksdb": (25, 40)}
     store(checkout, "real-data", [
         {"label": label, "engine": label, "data_bytes": 100} | fields for label, (size, rate) in engines.items()
         for fields in ({"test": "load", "used_bytes": size}, {"test": "get", "memory_share": 0.125, "ops_per_s": rate},
                        {"test": "get", "memory_share": 1, "ops_per_s": 100})], package_list={"name": "Debian 12.1"})
     size, everything, eighth = cells(checkout, "docs/performance.md", "real-data")
-    assert size[1:] == ["1.20", "0.500", "1.60", "1.60", "0.250", "4.80× the size", "2.00× the size"]
+    assert size[1:] == ["1.20", "0.500", "1.60", "0.250", "4.80× the size", "2.00× the size"]
     assert everything[0] == "gets, memory for all"
-    assert eighth == ["gets, memory for 1/8", "20.0", "80.0", "5.00", "10.0", "40.0", "0.500× (0.500–0.500)", "2.00× (2.00–2.00)"]
+    assert eighth == ["gets, memory for 1/8", "20.0", "80.0", "10.0", "40.0", "0.500× (0.500–0.500)", "2.00× (2.00–2.00)"]
     page = (checkout / "docs/performance.md").read_text()
-    assert "| LMDB | LMDB without read-ahead |" in page and "The packages of Debian 12.1." in page
+    assert "| LMDB without read-ahead |" in page and "The packages of Debian 12.1." in page
 
 
 @pytest.mark.parametrize("bound, expected", [(False, "3.00× (3.00–3.00)"), (True, "10.0× (10.0–10.0) per CPU second")])

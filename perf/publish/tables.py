@@ -273,8 +273,7 @@ def real_data() -> str:
         return f"{test_title(row)}, memory for {'all' if share == 1 else share}"
 
     # Unlike the matrices of perf/published, the built-in one calls LMDB without read-ahead `lmdb`.
-    labels = {"lmdb": "lmdb-nordahead", "lmdb-readahead": "lmdb"}
-    rows = [row | {"label": labels.get(row["label"], row["label"])} for row in load("real-data")]
+    rows = [row | {"label": "lmdb-nordahead"} if row["label"] == "lmdb" else row for row in load("real-data")]
     loads, reads = where(rows, test="load"), [row for row in rows if row["test"] != "load"]
     sizes = {label: size_per_byte(where(loads, label=label)) for label in systems(rows)}
     smallest = min(size for label, size in sizes.items() if label not in OUR_ENGINES)

@@ -61,11 +61,11 @@ extension Analysis {
   }
 
   private var coldWarnings: [String] {
-    let lines = results.lines.filter { $0.readsDisk && $0.fields.text("suite") == "engine" }
+    // With memory for a share of the data, finding that share in the cache is the purpose, and read-ahead evicts it.
+    let lines = results.lines.filter { $0.readsDisk && $0.fields.text("suite") == "engine" && !$0.hasMemoryShare }
     let lmdb = lines.filter { $0.program.hasPrefix("lmdb") }
     let modes = Set(lmdb.map { $0.fields.text("config").contains("MDB_NORDAHEAD") })
-    // With memory for a share of the data, finding that share in the cache is the purpose.
-    let gets = lines.filter { $0.fields.text("test") == "get" && !$0.isSampled && !$0.hasMemoryShare }
+    let gets = lines.filter { $0.fields.text("test") == "get" && !$0.isSampled }
     func thin(_ line: ResultLine) -> Int { line.conditions["thin"].flatMap { Int("\($0)") } ?? 1 }
     // Beside a shorter run, a longer one is meant to fill the cache. No disk responds within 15 µs.
     let thinnest = gets.map(thin).max()

@@ -160,11 +160,11 @@ enum BuiltIn {
     question: How large is each engine's store, and how fast are its reads as memory shrinks? Needs root.
     records: {n: 200k}                # give --data-file: generated values do not compress
     configurations:
-      lmdb:           {engine: lmdb, options: [MDB_NORDAHEAD]}
-      lmdb-readahead: {engine: lmdb}
-      backend:        {engine: backend}
-      compressed:     {engine: compressed}
-      rocksdb:        {engine: rocksdb}
+      lmdb:                           # its file never fits, so read-ahead would read hundreds of KiB for each get
+        {engine: lmdb, options: [MDB_NORDAHEAD]}
+      backend:    {engine: backend}
+      compressed: {engine: compressed}
+      rocksdb:    {engine: rocksdb}
       rocksdb-zstd:                   # with a dictionary, which is RocksDB's smallest store
         engine: rocksdb
         options: [compression=kZSTD, "compression_opts={level=3;max_dict_bytes=112640;zstd_max_train_bytes=8388608}"]
