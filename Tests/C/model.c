@@ -142,6 +142,29 @@ static void choose_form(nt_txn *txn, int tree) {
   if (form > 3) GIVES(is_compressed ? NT_OK : NT_INVALID, try_train(txn, trees[tree], form % 4, 0));
 }
 
+/* Some ranges are inverted, and those at the tree's ends have no bound there. */
+static void delete_range(view *view, int tree, int start) {
+  uint32_t *values = view->model.values[tree];
+  int stop = start + (below(8) ? (int)below(30) - 3 : (int)below(KEYS));
+  nt_bytes bound = key_of(stop < 0 ? 0 : stop % KEYS);
+  uint64_t count;
+  OK(nt_delete_range(view->txn, trees[tree], start < 9 ? text("") : key_of(start), stop < KEYS ? &bound : NULL, &count));
+  for (int key = start < 9 ? 0 : start; key < stop && key < KEYS; key++) {
+    count -= values[key] != 0;
+    values[key] = 0;
+  }
+  CHECK(count == 0);
+}
+
+/* The entries move between a root of their own and a shared one, under the open cursors. */
+static void rename_and_back(view *view, int tree) {
+  const char *name = below(2) ? "short" : "another name that has more than 31 bytes";
+  nt_tree *renamed;
+  OK(nt_tree_rename(view->txn, trees[tree], name));
+  OK(nt_tree_open(view->txn, name, 0, &renamed));
+  OK(nt_tree_rename(view->txn, renamed, names[tree] ? names[tree] : "default"));
+}
+
 static void edit_something(view *view) {
   int tree = below(TREES), key = below(KEYS), other = key ^ 1, choice = below(1000);
   uint32_t *values = view->model.values[tree];
@@ -159,8 +182,12 @@ static void edit_something(view *view) {
   } else if (choice < 900) {
     GIVES(values[key] ? NT_OK : NT_NOT_FOUND, nt_delete(view->txn, trees[tree], key_of(key)));
     values[key] = 0;
-  } else if (choice < 999) {
+  } else if (choice < 993) {
     delete_at_cursor(view, tree);
+  } else if (choice < 998) {
+    delete_range(view, tree, key);
+  } else if (choice < 999) {
+    rename_and_back(view, tree);
   } else {
     OK((below(2) ? nt_tree_clear : nt_tree_drop)(view->txn, trees[tree]));
     if (compression) choose_form(view->txn, tree);
@@ -241,7 +268,13 @@ static void compare_with_model(void (*edit)(view *), int rounds) {
       for (int i = 0; i < 100; i++) read_something(&reader);
       close_view(&reader, below(2));
     }
+    /* The next rounds compare the shrunk file or its copy with the model. */
+    txn = begin(db, 0);
+    if (opens % 2) OK(nt_backup(txn, "copy", NULL, NULL));
+    nt_abort(txn);
+    OK(nt_shrink(db, NULL, NULL));
     OK(nt_close(db));
+    if (opens % 2) CHECK(rename("copy", "db") == 0);
   }
 }
 

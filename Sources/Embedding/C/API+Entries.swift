@@ -162,3 +162,25 @@ private func getGroup(
     return try transaction.delete(try key.asKey(), in: transaction.tree(tree))
   }
 }
+
+@c @implementation public func nt_delete_range(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ start: nt_bytes, _ stop: UnsafePointer<nt_bytes>?,
+  _ count: UnsafeMutablePointer<UInt64>?
+) -> Int32 {
+  status { () throws(Failure) in
+    count?.pointee = 0
+    let transaction = try TransactionPointer(checking: txn)
+    let (start, end) = (try start.asSeekKey(), try (stop?.pointee ?? nt_bytes()).asSeekKey())
+    let write = try transaction.beginEdit()
+    guard let place = try transaction.place(of: transaction.tree(tree), write) else { return NT_OK }
+    let deleted = try engine { () throws(DatabaseError) in
+      try transaction.withStable(start) { (start) throws(DatabaseError) in
+        try transaction.withStable(end) { (end) throws(DatabaseError) in
+          try write.delete(from: start, to: stop == nil ? nil : end, in: place)
+        }
+      }
+    }
+    count?.pointee = deleted
+    return NT_OK
+  }
+}

@@ -42,9 +42,7 @@ private func openTree(
     tree.pointee = OpaquePointer(known)
     return true
   }
-  let text = if let name { String(validating: name, as: UTF8.self) } else { Optional(TreeRegistry.defaultName) }
-  guard let name = text else { throw .invalid("the tree name is not valid UTF-8") }
-  guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
+  let name = if let name { try validName(name) } else { TreeRegistry.defaultName }
   if try !exists(name, accepts, in: transaction) {
     let isDefault = name == TreeRegistry.defaultName
     if flags.hasAny(NT_CREATE), !(isDefault && transaction.isReading) {
@@ -58,6 +56,12 @@ private func openTree(
   }
   tree.pointee = OpaquePointer(transaction.pointee.owner.pointee.trees.handle(named: name, acceptsCompressed: accepts))
   return true
+}
+
+private func validName(_ bytes: UnsafeRawBufferPointer) throws(Failure) -> String {
+  guard let name = String(validating: bytes, as: UTF8.self) else { throw .invalid("the tree name is not valid UTF-8") }
+  guard Database.isValidTreeName(name) else { throw Failure(.treeName(name)) }
+  return name
 }
 
 private func knownTree(_ name: UnsafeRawBufferPointer?, _ acceptsCompressed: Bool, in transaction: TransactionPointer)
@@ -134,6 +138,33 @@ private func exists(_ name: String, _ acceptsCompressed: Bool, in transaction: T
     let tree = transaction.tree(tree)
     guard try transaction.place(of: tree, write) != nil else { return NT_OK }
     try engine { () throws(DatabaseError) in try write.dropTree(tree.pointee.name) }
+    return NT_OK
+  }
+}
+
+@c @implementation public func nt_tree_rename(
+  _ txn: OpaquePointer?, _ tree: OpaquePointer?, _ name: UnsafePointer<CChar>?
+)
+  -> Int32
+{
+  guard let name else { return Failure.null.report() }
+  return nt_tree_rename_bytes(txn, tree, nt_bytes(data: name, size: strlen(name)))
+}
+
+@c @implementation public func nt_tree_rename_bytes(_ txn: OpaquePointer?, _ tree: OpaquePointer?, _ name: nt_bytes)
+  -> Int32
+{
+  status { () throws(Failure) in
+    let transaction = try TransactionPointer(checking: txn)
+    let name = try validName(name.asName())
+    let write = try transaction.beginEdit()
+    let tree = transaction.tree(tree)
+    let isWritten = try transaction.place(of: tree, write) != nil
+    try engine { () throws(DatabaseError) in
+      // The default tree counts as an empty one until it is written.
+      if !isWritten { _ = try write.createTree(tree.pointee.name) }
+      try write.renameTree(tree.pointee.name, to: name)
+    }
     return NT_OK
   }
 }

@@ -9,11 +9,10 @@ import NeedletailBackend
 struct Failure: Error {
   let code: Int
   let message: String
-  private var systemCode: Int32?
+  private let systemCode: Int32?
 
-  init(_ code: Int, _ message: String) {
-    self.code = code
-    self.message = message
+  init(_ code: Int, _ message: String, systemCode: Int32? = nil) {
+    (self.code, self.message, self.systemCode) = (code, message, systemCode)
   }
 
   static func invalid(_ message: String) -> Failure { Failure(NT_INVALID, message) }
@@ -21,6 +20,7 @@ struct Failure: Error {
   static let null = invalid("a required argument is NULL")
   static let forked = Failure(NT_FORKED, "the handle was inherited through fork: open the database again")
   static let ended = Failure(NT_CLOSED, "the transaction has ended")
+  static let stopped = Failure(NT_IO, "the function `stop` has ended the call", systemCode: ECANCELED)
   static let localHandle = invalid("the handle is for local reads: use the functions that begin with nt_local")
 
   static func unknownFlags(_ flags: UInt32) -> Failure { invalid("invalid flags 0x\(String(flags, radix: 16))") }
@@ -32,7 +32,8 @@ struct Failure: Error {
     defer { Forks.allow() }
     switch error {
     case .io(_, let code, _):
-      self.init([ENOENT: NT_NOT_FOUND, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY][code] ?? NT_IO, error, code)
+      let known = [ENOENT: NT_NOT_FOUND, EEXIST: NT_EXISTS, ESTALE: NT_REPLACED, EAGAIN: NT_BUSY]
+      self.init(known[code] ?? NT_IO, error, code)
     case .reservation(_, let code): self.init(NT_IO, error, code)
     case .replaced, .overwritten: self.init(NT_REPLACED, error, ESTALE)
     case .openTimedOut: self.init(NT_BUSY, error, EAGAIN)
@@ -54,8 +55,9 @@ struct Failure: Error {
       // Callers take ENOTSUP for a file that cannot be shared, and ENOENT for one that a writer has yet to create.
       let reported = code == ENOTSUP || code == ENOENT ? EIO : code
       self.init(code == ENOSPC || code == EDQUOT ? NT_NO_SPACE : NT_IO, error, reported)
-    case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .treeExists, .invalidSyncInterval, .invalidLimit:
+    case .pageSizeInvalid, .keyLength, .valueLength, .treeName, .invalidSyncInterval, .invalidLimit:
       self.init(NT_INVALID, error.description)
+    case .treeExists: self.init(NT_EXISTS, error.description)
     case .inUse, .oldFileInUse: self.init(NT_BUSY, error.description)
     case .insideUpdate: self.init(NT_BUSY, "this thread has an open write transaction: commit or abort it first")
     case .latched, .readOnly: self.init(NT_NOT_WRITABLE, error.description)
@@ -75,8 +77,7 @@ struct Failure: Error {
   }
 
   private init(_ code: Int, _ error: DatabaseError, _ systemCode: Int32) {
-    self.init(code, error.description)
-    self.systemCode = systemCode
+    self.init(code, error.description, systemCode: systemCode)
   }
 
   /// Makes this the thread's last error, and returns its code.

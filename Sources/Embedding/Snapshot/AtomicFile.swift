@@ -137,18 +137,7 @@ package final class AtomicFile {
 
   /// Durably renames a complete file. Throws `exists` instead of replacing a file that has appeared meanwhile.
   package static func publish(_ temporary: String, as path: String) throws(SnapshotError) {
-    try syncFile(temporary)
-    if link(temporary, path) == 0 {
-      unlink(temporary)
-    } else {
-      let code = errno
-      var status = stat()
-      guard lstat(path, &status) != 0 else { throw .exists(path: path) }
-      // FAT, SMB and many FUSE file systems have no hard links. There, only the check above protects another file.
-      guard [EPERM, ENOTSUP, ENOSYS].contains(code) else { throw error("link", path, code) }
-      guard rename(temporary, path) == 0 else { throw error("rename", temporary, errno) }
-    }
-    try syncDirectory(of: path)
+    do { try NewDatabase.publish(temporary, as: path) } catch { throw SnapshotError(error, creating: path) }
   }
 
   package static func syncDirectory(of path: String, _ calls: FileCalls = FileCalls()) throws(SnapshotError) {

@@ -107,6 +107,17 @@ package struct OpenWrite {
     _ = try edit { (batch) throws(DatabaseError) in try batch.removeTree(name) }
   }
 
+  package func renameTree(_ name: String, to newName: String) throws(DatabaseError) {
+    _ = try edit { (batch) throws(DatabaseError) in try batch.renameTree(name, to: newName) }
+  }
+
+  /// If `to` is nil, the range includes the tree's last key.
+  package func delete(from: UnsafeRawBufferPointer, to: UnsafeRawBufferPointer?, in place: TreePlace)
+    throws(DatabaseError) -> UInt64
+  {
+    try edit { (batch) throws(DatabaseError) in try batch.delete(from: from, to: to, in: place) }
+  }
+
   package func deleteAll(in place: TreePlace, named name: String) throws(DatabaseError) {
     _ = try edit { (batch) throws(DatabaseError) in try batch.deleteAll(in: place, named: name) }
   }

@@ -1,0 +1,128 @@
+// Loads sorted records into a new database file, for restores and copies. The file gets its final name only when it is
+// complete and durable.
+
+import Glibc
+
+/// Used by one thread. Releasing it without `finish` removes the temporary file.
+package final class NewDatabase {
+  /// Records are committed in batches of this size. Each batch rewrites the few pages at the tree's right edge.
+  private static let batchBytes = 4 << 20
+
+  package let path: String
+  package let database: Database
+  private let temporaryPath: String
+  private var isOpen = true
+  /// The bytes that the open batch has appended. Nil between batches.
+  @exclusivity(unchecked) fileprivate private(set) var batchedBytes: Int?
+
+  /// Creates the trees in the given order, so that they keep their numbers. Throws `io` with EEXIST if `path` exists.
+  package init(_ path: String, pageSize: Int, trees names: [String]) throws(DatabaseError) {
+    self.path = path
+    guard access(path, F_OK) != 0 else { throw .io(operation: "create \(path)", errno: EEXIST, offset: 0) }
+    temporaryPath = "\(path).restoring-\(getpid())"
+    unlink(temporaryPath)
+    var options = DatabaseOptions()
+    options.pageSize = pageSize
+    options.readersMax = 1
+    // `finish` syncs explicitly, and an abandoned file is removed.
+    options.savesAtClose = false
+    // A child of a fork must not inherit a type that is half instantiated.
+    Forks.delay()
+    defer { Forks.allow() }
+    do throws(DatabaseError) {
+      database = try Database.open(temporaryPath, options)
+    } catch {
+      // `deinit` does not run for a partly initialized object, and a full disk may have left a file.
+      unlink(temporaryPath)
+      throw error
+    }
+    _ = try openBatch().makeTrees(names)
+    try commit()
+  }
+
+  deinit {
+    guard isOpen else { return }
+    if batchedBytes != nil { database.abortBatch() }
+    database.close()
+    unlink(temporaryPath)
+  }
+
+  /// Records must arrive tree by tree, in ascending key order. Otherwise this throws `unsorted`.
+  package func add(tree: Int, _ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(DatabaseError) {
+    try openBatch().append(TreeID(UInt8(tree)), key, value)
+    let bytes = (batchedBytes ?? 0) + key.count + value.count
+    batchedBytes = bytes
+    if bytes >= Self.batchBytes { try commit() }
+  }
+
+  /// Stores the user words, makes the file durable, and gives it its final name.
+  package func finish(words: [UInt64]) throws(DatabaseError) {
+    for (i, word) in words.enumerated() { try openBatch().setWord(i, word) }
+    try commit()
+    try database.checkpoint()
+    database.close()
+    isOpen = false
+    defer { unlink(temporaryPath) }
+    try Self.publish(temporaryPath, as: path)
+  }
+
+  @inline(__always) private func openBatch() throws(DatabaseError) -> WriteBatch {
+    if batchedBytes == nil {
+      try database.beginBatch()
+      batchedBytes = 0
+    }
+    return database.batch
+  }
+
+  private func commit() throws(DatabaseError) {
+    if batchedBytes.take() != nil { try database.commitBatch(nil) }
+  }
+
+  /// Durably renames a complete file. Throws `io` with EEXIST instead of replacing a file that has appeared meanwhile.
+  package static func publish(_ temporary: String, as path: String) throws(DatabaseError) {
+    func check(_ isDone: Bool, _ operation: String) throws(DatabaseError) {
+      let code = errno
+      if !isDone { throw .io(operation: "\(operation) \(path)", errno: code, offset: 0) }
+    }
+    let descriptor = Glibc.open(temporary, O_RDONLY | O_CLOEXEC)
+    try check(descriptor >= 0, "open")
+    defer { close(descriptor) }
+    try check(fsync(descriptor) == 0, "sync")
+    if link(temporary, path) == 0 {
+      unlink(temporary)
+    } else {
+      // FAT, SMB and many FUSE file systems have no hard links. There, only the next check protects another file.
+      try check([EPERM, ENOTSUP, ENOSYS].contains(errno), "create")
+      var status = stat()
+      guard lstat(path, &status) != 0 else { throw .io(operation: "create \(path)", errno: EEXIST, offset: 0) }
+      try check(rename(temporary, path) == 0, "create")
+    }
+    try syncDirectory(of: path)
+  }
+}
+
+extension Database {
+  /// Copies one of its snapshots to a new file without free space. `goesOn` is called every few MiB. If it returns false,
+  /// so does the copy, and leaves no file.
+  package func copy(_ snapshot: SnapshotView, to path: String, while goesOn: () -> Bool) throws(DatabaseError) -> Bool {
+    // The copy has new checksums, so it would hide an invalid leaf for good.
+    var snapshot = snapshot
+    snapshot.checkEntries()
+    let new = try NewDatabase(path, pageSize: pageSize, trees: snapshot.treeNames)
+    for number in snapshot.treeNames.indices {
+      let tree = snapshot.tree(TreeID(UInt8(number)))
+      var cursor = tree.cursor()
+      var isOnEntry = try cursor.first()
+      while isOnEntry {
+        if new.batchedBytes == nil, !goesOn() { return false }
+        let (key, value) = try cursor.entry
+        do { try new.add(tree: number, key, value) } catch .unsorted {
+          throw .corrupt(page: tree.root.page, reason: .order)
+        }
+        isOnEntry = try cursor.next()
+      }
+    }
+    try new.finish(words: snapshot.words)
+    return true
+  }
+}
