@@ -105,10 +105,10 @@ package final class EtcdExport {
   }
 
   /// Writes the leases, which are already in etcd's order, and collects the users and the versions.
-  private func readSnapshot() throws -> RevisionSorter {
+  private func readSnapshot() throws -> RowSorter {
     let check = try StoreValidator.entryCheck(reader.header)
     let trees = reader.header.trees.map(\.name)
-    let sorter = RevisionSorter(try ExportFile(for: output.destination))
+    let sorter = RowSorter(try RowFile(beside: output.destination))
     try writer.begin(bucket: "lease")
     var failure: (any Error)?
     while try reader.next({ (tree, name, value) throws(SnapshotError) in
@@ -125,14 +125,16 @@ package final class EtcdExport {
     return sorter
   }
 
-  private func take(_ item: ExportedItem, _ sorter: RevisionSorter) throws {
+  private func take(_ item: ExportedItem, _ sorter: RowSorter) throws {
     func keyField(_ key: UnsafeRawBufferPointer) -> [UInt8] {
       ProtoWriter.bytes(ProtoWriter.size(bytes: key.count)) { $0.field(1, key) }
     }
     switch item {
-    case .put(let key, let revision, let fields): try sorter.add(revision, isDeletion: false, keyField(key), fields)
+    case .put(let key, let revision, let fields):
+      try sorter.add(key: EtcdRevision.name(revision), prefix: keyField(key), value: fields)
     case .deletion(let key, let revision):
-      try sorter.add(revision, isDeletion: true, keyField(key), UnsafeRawBufferPointer(start: nil, count: 0))
+      let name = EtcdRevision.name(revision, isDeletion: true)
+      try sorter.add(key: name, prefix: keyField(key), value: UnsafeRawBufferPointer(start: nil, count: 0))
     case .lease(let id, let lease):
       // Omit the remaining TTL. Without lease checkpoints, etcd never clears it, and would renew the lease only to that
       // time.
@@ -145,16 +147,20 @@ package final class EtcdExport {
     }
   }
 
-  private func writeKeys(_ sorter: RevisionSorter) throws {
+  private func writeKeys(_ sorter: RowSorter) throws {
     try writer.begin(bucket: "key")
-    var last = Revision(main: Store.firstRevision, sub: 0)
+    var last = (main: Store.firstRevision, sub: UInt64(0))
     var done = SnapshotProgress(entriesInAll: sorter.count)
-    try sorter.merge { (row, value) in
-      guard last < row.revision else { throw MVCCError.corrupt("two changes have revision \(row.main).\(row.sub)") }
-      last = row.revision
-      try writer.add(EtcdRevision.name(last, isDeletion: row.isDeletion), value)
+    let rows = try sorter.sorted()
+    while let (name, value) = try rows.next() {
+      let row = try name.withUnsafeBytes { try EtcdRevision($0, output.destination) }
+      guard last < (row.main, row.sub) else {
+        throw MVCCError.corrupt("two changes have revision \(row.main).\(row.sub)")
+      }
+      last = (row.main, row.sub)
+      try writer.add(name, value)
       done.entries += 1
-      done.bytes += row.size
+      done.bytes += UInt64(value.count)
       unreportedBytes += value.count
       try report(.writing, done)
     }
