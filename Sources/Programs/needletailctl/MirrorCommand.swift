@@ -32,27 +32,18 @@ extension Command {
 
 /// One thread alternates between reading the source and writing the destination.
 private final class Mirror {
-  /// An upper bound on the tags and lengths that an operation adds to its key and value.
-  private static let operationOverhead = 16
-
-  /// The limits of one transaction. Every server accepts their defaults, unless it is configured otherwise.
-  private let operationsMax: Int
-  private let bytesMax: Int
   private let source: BlockingClient
-  private let destination: BlockingClient
+  private let destination: TransactionWriter
   private let prefix: [UInt8]
   private let newPrefix: [UInt8]
   private var waiting: [WatchEvent] = []
   private var failure: Failure?
-  private var total = 0
 
   init(_ line: ParsedLine) throws(Failure) {
     guard line.arguments.count == 1 else { throw .arguments("make-mirror takes one destination argument") }
     let options = try GlobalOptions(line)
-    let operations = try line.number(.maxTxnOps) ?? 128
+    let operations = try line.number(.maxTxnOps) ?? Int64(TransactionWriter.defaultOperationsMax)
     guard operations >= 0 else { throw .badFlag(.maxTxnOps, line.bytes(.maxTxnOps) ?? [], "must not be negative") }
-    operationsMax = operations == 0 ? .max : Int(clamping: operations)
-    bytesMax = min(1 << 20, options.limits.requestBytesMax ?? .max)
     prefix = line.bytes(.prefix) ?? []
     let given = line.bytes(.destPrefix) ?? []
     guard given.isEmpty || !line.isOn(.noDestPrefix) else {
@@ -63,7 +54,10 @@ private final class Mirror {
     let identity = try Caller.identity(line, user: .destUser, password: .destPassword)
     do {
       let others = try Endpoint.list(String(decoding: line.arguments[0], as: UTF8.self))
-      (source, destination) = (options.makeClient(), options.makeClient(of: others, as: identity, security))
+      source = options.makeClient()
+      destination = TransactionWriter(
+        options.makeClient(of: others, as: identity, security),
+        operationsMax: operations == 0 ? .max : Int(clamping: operations), limits: options.limits, adapts: false)
     } catch { throw .client(error) }
   }
 
@@ -84,7 +78,7 @@ private final class Mirror {
       try apply()
       if let failure { throw failure }
       if report <= .now {
-        StandardOutput.write("\(total)\n")
+        StandardOutput.write("\(destination.confirmed)\n")
         guard StandardOutput.flush() else { throw .reported(status: ExitStatus.io) }
         report = .now + .seconds(30)
       }
@@ -126,32 +120,10 @@ private final class Mirror {
   }
 
   private func commit(_ operations: [TxnOperation]) throws(Failure) {
-    var part: [TxnOperation] = []
-    var bytes = 0
-    for operation in operations {
-      let size = Mirror.size(of: operation)
-      if part.count == operationsMax || bytes + size > bytesMax {
-        try send(part)
-        (part, bytes) = ([], 0)
-      }
-      part.append(operation)
-      bytes += size
-    }
-    try send(part)
-  }
-
-  private static func size(of operation: TxnOperation) -> Int {
-    switch operation {
-    case .put(let put): operationOverhead + put.key.count + put.value.count
-    case .deleteRange(let delete): operationOverhead + delete.keys.bounds.key.count
-    default: operationOverhead
-    }
-  }
-
-  private func send(_ part: [TxnOperation]) throws(Failure) {
-    guard !part.isEmpty else { return }
-    do { _ = try destination.txn(TxnRequest(then: part)) } catch { throw .client(error) }
-    total += part.count
+    do {
+      for operation in operations { try destination.add(operation) }
+      try destination.flush()
+    } catch { throw .client(error) }
   }
 
   private func renamed(_ key: [UInt8]) -> [UInt8] { newPrefix + key.dropFirst(prefix.count) }
