@@ -41,6 +41,12 @@ enum Failure: Error {
     .message("invalid argument \"\(String(decoding: text, as: UTF8.self))\" for \"--\(name)\" flag: \(why)")
   }
 
+  /// Appends a line to the message, such as the state in which the command has left the data.
+  func adding(_ line: String) -> Failure {
+    guard case .message(let why, let status) = self else { return self }
+    return .message("\(why)\n\(line)", status: status)
+  }
+
   var status: Int32 {
     switch self {
     case .usage: ExitStatus.failure

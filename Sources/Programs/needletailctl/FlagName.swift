@@ -1,9 +1,9 @@
 // The spelling of every flag. Commands declare and read their flags by these cases, so a misspelt name does not compile.
 
 enum FlagName: String, CaseIterable, CustomStringConvertible {
-  case cacert, cert, cluster, consistency, debug, detail, endpoints, help, hex, interactive, key, keys, learner
-  case lease, limit, listen, load, name, once, order, password, physical, prefix, range, rev, skip, stream, ttl
-  case user, version, window
+  case batch, cacert, cert, cluster, consistency, debug, detail, endpoints, force, help, hex, interactive, key, keys
+  case learner, lease, limit, listen, load, name, once, order, password, physical, prefix, range, replace, rev, skip
+  case stream, ttl, user, version, window
   case allowIncomplete = "allow-incomplete"
   case authJWTToken = "auth-jwt-token"
   case autoCompact = "auto-compact"
@@ -22,6 +22,7 @@ enum FlagName: String, CaseIterable, CustomStringConvertible {
   case dialTimeout = "dial-timeout"
   case discoverySRV = "discovery-srv"
   case discoverySRVName = "discovery-srv-name"
+  case dryRun = "dry-run"
   case fromKey = "from-key"
   case ignoreLease = "ignore-lease"
   case ignoreValue = "ignore-value"

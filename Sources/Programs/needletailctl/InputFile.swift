@@ -67,6 +67,9 @@ final class InputFile {
     return nil
   }
 
+  /// An error in the line that was returned last.
+  func failure(_ why: String) -> Failure { .message("\(name), line \(lineCount): \(why)") }
+
   private func nextWholeLine() throws(Failure) -> UnsafeRawBufferPointer? {
     var searched = 0
     while true {

@@ -16,10 +16,17 @@ extension Command {
       Each line is {"key": "...", "value": "..."}, or {"key64": "...", "value64": "..."} with base64.
       Blank lines are not counted. The last line of standard output is 'loaded N': the first N lines are stored.
       It is also printed after a failure. To resume, run 'load FILE --skip N'.
+
+      With --replace, the command validates the whole input, puts the pairs that differ, and then deletes the other
+      keys under PREFIX. It prints 'added N, changed N, deleted N'. It is not atomic: after a failure, repeat it.
+      It needs space for twice the input in TMPDIR (default: /var/tmp).
       """,
     flags: [
       Flag(.skip, value: "N", "skip the first N lines"),
       Flag(.window, value: "N", "maximum number of requests in flight (default: 1024)"),
+      Flag(.replace, value: "PREFIX", "make the keys under PREFIX equal to the input, writing only the differences"),
+      Flag(.dryRun, "with --replace, print the numbers and change nothing"),
+      Flag(.force, "with --replace, allow deleting more than half of the keys"),
     ]
   ) { line throws(Failure) in try LoadCommand.run(line) }
 }
@@ -28,8 +35,16 @@ enum LoadCommand {
   static func run(_ line: ParsedLine) throws(Failure) {
     let options = try GlobalOptions(line)
     guard let path = line.arguments.first, line.arguments.count == 1 else {
-      throw .arguments("load command needs one argument: a file, or - for standard input")
+      let after = line.bytes(.replace) == nil ? "" : " after --replace PREFIX"
+      throw .arguments("load command needs one argument\(after): a file, or - for standard input")
     }
+    if let prefix = line.bytes(.replace) {
+      for flag in [FlagName.skip, .window] where line.bytes(flag) != nil {
+        throw .arguments("`--replace` and `--\(flag)` cannot be set at the same time, choose one")
+      }
+      return try Reload.run(try InputFile(path), prefix: prefix, line, options)
+    }
+    for flag in [FlagName.dryRun, .force] where line.isOn(flag) { throw .arguments("`--\(flag)` needs `--replace`") }
     let skip = try line.number(.skip) ?? 0
     let window = try line.number(.window) ?? Int64(FrameLimits.streams)
     guard skip >= 0 else { throw .badFlag(.skip, line.bytes(.skip) ?? [], "must not be negative") }
@@ -48,11 +63,7 @@ enum LoadCommand {
     loader.progress.finish(loader.stored, file)
     StandardOutput.write("loaded \(loader.stored)\n")
     guard let failure else { return }
-    if case .message(let why, let status) = failure {
-      throw .message(
-        "\(why)\n\(loader.stored) lines are confirmed as stored; resume with --skip \(loader.stored)", status: status)
-    }
-    throw failure
+    throw failure.adding("\(loader.stored) lines are confirmed as stored; resume with --skip \(loader.stored)")
   }
 
   /// Connects to a healthy server, or else to the first that accepts. Retries until the dial timeout.
@@ -151,14 +162,14 @@ final class Loader {
   }
 
   private func submit(_ line: UnsafeRawBufferPointer, _ reader: inout PairLineReader) throws(Failure) {
-    do { try reader.read(line) } catch { throw .message("\(file.name), line \(file.lineCount): \(error)") }
+    do { try reader.read(line) } catch { throw file.failure("\(error)") }
     try waitForEarlierPut(of: reader.key)
     if connection.isDraining { try reconnect() }
     var request = PutRequestView()
     request.key = reader.key
     request.value = reader.value
     if let error = connection.endpoint.limits.error(sending: request.encodedSize) {
-      throw .message("\(file.name), line \(file.lineCount): \(error.message)")
+      throw file.failure(error.message)
     }
     var put = Put(line: lineNumber, place: file.lineCount, bytes: line.count)
     if connection.isTranslated { put.request = request.encoded() }

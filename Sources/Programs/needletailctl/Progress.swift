@@ -1,4 +1,4 @@
-// Reports the progress of `load` on standard error: a bar on a terminal, and periodic lines otherwise.
+// Reports the progress of a long command on standard error: a bar on a terminal, and periodic lines otherwise.
 
 import NeedletailClient
 
@@ -7,6 +7,7 @@ struct Progress {
   private var startLines: UInt64 = 0
   private var nextAt = Instant.never
   private var calls = 0
+  private var isShown = false
   private let isTerminal = StandardError.isTerminal
 
   mutating func begin(_ lines: UInt64) {
@@ -18,11 +19,16 @@ struct Progress {
   /// Called for every line. Reads the clock only on every 64th call.
   mutating func update(_ lines: UInt64, _ file: InputFile) {
     calls += 1
-    guard calls % 64 == 0 else { return }
-    let now = Instant.now
-    guard now >= nextAt else { return }
-    nextAt = now + interval
-    show(lines, file, now)
+    if calls % 64 == 0, isDue() { show(lines, file, .now) }
+  }
+
+  mutating func update(_ text: @autoclosure () -> String) {
+    if isDue() { write(text()) }
+  }
+
+  /// Clears the terminal's line for the result or an error.
+  mutating func erase() {
+    if isTerminal, isShown { write("") }
   }
 
   mutating func finish(_ lines: UInt64, _ file: InputFile) {
@@ -32,6 +38,13 @@ struct Progress {
   }
 
   private var interval: Duration { isTerminal ? .milliseconds(100) : .seconds(2) }
+
+  private mutating func isDue() -> Bool {
+    let now = Instant.now
+    guard now >= nextAt else { return false }
+    (nextAt, isShown) = (now + interval, true)
+    return true
+  }
 
   private func show(_ lines: UInt64, _ file: InputFile, _ now: Instant) {
     let seconds = max(1e-9, Double((now - startedAt).wholeNanoseconds) / 1e9)
