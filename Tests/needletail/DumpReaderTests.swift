@@ -42,6 +42,8 @@ private let printed = "VERSION=3\nformat=print\nHEADER=END\n"
     (hex + " 61\n 6g\nDATA=END\n", "line 4: expected pairs"),
     (hex + " \n 62\n", "line 3: the key is empty"),
     (hex + " 61\nDATA=END\n", "line 4: expected a value"),
+    (hex + " 61\n\n 62\nDATA=END\n", "line 6: expected a value after one space; the empty line 4"),
+    (hex + " 61\n\n 62\n 63\n\n 64\n 65\nDATA=END\n", "line 4: this empty line may be an empty value"),
     (hex + "61\n", "line 3: expected DATA=END"),
     (printed + " 12345\n", "line 4: the key is longer"),
     (printed + " 1234\n 123456789\n", "line 5: the value is longer"),

@@ -18,6 +18,8 @@ package enum DumpFormat {
   package static let separateDefaultMark = "default\0separate"
   /// In such a file, this takes the place of `default` in the name of that database's tree.
   package static let separateDefault = "default\0named"
+  /// The engine's limit.
+  package static let keyMax = 16 << 20
   /// LMDB's limit for keys and for the names of databases.
   package static let lmdbKeyMax = 511
 

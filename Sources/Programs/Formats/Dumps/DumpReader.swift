@@ -20,8 +20,18 @@ package struct DumpReader {
   package struct Limits {
     var headerLine = 4096
     /// The engine's limits.
-    var key = 16 << 20
+    var key = DumpFormat.keyMax
     var value = Int(Int32.max)
+  }
+
+  /// The empty lines of a section. One that follows a key may be an empty value, from which an editor has trimmed the
+  /// space. That can be decided only if the same number of empty lines, usually none, follows every other line.
+  private struct Gaps {
+    /// That number, as the header shows it.
+    var usual = 0
+    var followsEntry = false
+    var isUneven = false
+    var firstAfterKey: Int?
   }
 
   /// Whether a section that `hasReversedKeys` is read. If not, it is rejected.
@@ -33,26 +43,27 @@ package struct DumpReader {
   package private(set) var value: [UInt8] = []
   /// The number of the line that was read last.
   package private(set) var line = 0
+  /// The line of the current key.
+  package private(set) var keyLine = 0
   /// The first line with an escape that mdb_dump 0.9.24 writes for other bytes: it does not escape backslashes.
   package private(set) var ambiguousLine: Int?
   /// The first line that shows an editor to have trimmed a dump in print format, where trailing spaces can be data.
   package private(set) var trimmedLine: Int?
 
   private let limits: Limits
-  private let read: () throws(DumpError) -> [UInt8]
+  private let read: ChunkSource
   private var chunk: [UInt8] = []
   private var position = 0
   private var encoding = DumpEncoding.bytevalue
+  private var gaps = Gaps()
 
-  /// `read` returns the next chunk of input, which is empty at the end.
-  package init(limits: Limits = Limits(), read: @escaping () throws(DumpError) -> [UInt8]) {
+  package init(limits: Limits = Limits(), read: @escaping ChunkSource) {
     self.limits = limits
     self.read = read
   }
 
   /// Reads the next header. Returns nil at the end of the input.
   package mutating func nextSection() throws(DumpError) -> Section? {
-    if line == 0 { try rejectForeignFormat() }
     var text: [UInt8]
     repeat {
       guard try peek() != nil else { return nil }
@@ -61,39 +72,37 @@ package struct DumpReader {
       if text.starts(with: "\u{FEFF}".utf8) { text.removeFirst(3) }
     } while text.allSatisfy(" \t".utf8.contains)
     guard text.starts(with: "VERSION=".utf8) else { throw failure("expected VERSION=3: this is not mdb_dump's format") }
-    var section = Section()
+    var (section, usualGap) = (Section(), Int.max)
     while !text.elementsEqual("HEADER=END".utf8) {
       try apply(text, to: &section)
+      usualGap = min(usualGap, try skipEmptyLines())
       guard try peek() != nil else { throw failure("the input ends before HEADER=END") }
       text = try textLine()
     }
     encoding = section.encoding
+    gaps = Gaps(usual: min(usualGap, try skipEmptyLines()))
     return section
   }
 
   /// Reads the section's next entry into `key` and `value`. Returns false at the end of the section.
   package mutating func nextEntry() throws(DumpError) -> Bool {
+    // Skipping them only now keeps `line` at the last value while the caller stores it.
+    if gaps.followsEntry, try skipEmptyLines() != gaps.usual { gaps.isUneven = true }
+    if gaps.isUneven, let doubtful = gaps.firstAfterKey { throw ambiguousGap(at: doubtful) }
+    gaps.followsEntry = true
     guard let first = try peek() else { throw truncated }
     guard first == UInt8(ascii: " ") else {
       if try textLine().elementsEqual("DATA=END".utf8) { return false }
       throw failure("expected DATA=END, or a key after one space")
     }
     key = try dataLine("key", limit: limits.key)
+    keyLine = line
     guard !key.isEmpty else { throw failure("the key is empty") }
     value = try valueLine()
     return true
   }
 
   // MARK: Headers
-
-  private mutating func rejectForeignFormat() throws(DumpError) {
-    while chunk.count < ForeignFormat.signatureBytes {
-      let more = try read()
-      if more.isEmpty { break }
-      chunk += more
-    }
-    if let explanation = ForeignFormat.explanation(start: chunk) { throw DumpError(explanation) }
-  }
 
   private func apply(_ text: [UInt8], to section: inout Section) throws(DumpError) {
     guard let equals = text.firstIndex(of: UInt8(ascii: "=")) else {
@@ -155,14 +164,33 @@ package struct DumpReader {
     return text
   }
 
+  /// Returns their number.
+  private mutating func skipEmptyLines(atMost limit: Int = .max) throws(DumpError) -> Int {
+    var count = 0
+    while count < limit, let byte = try peek(), byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") {
+      (line, count) = (line + 1, count + 1)
+      guard try nextInLine() == nil else { throw failure("the line begins with a carriage return") }
+    }
+    return count
+  }
+
   private mutating func valueLine() throws(DumpError) -> [UInt8] {
+    let gap = try skipEmptyLines(atMost: gaps.usual + 1)
+    if gap > 0, gaps.firstAfterKey == nil { gaps.firstAfterKey = line }
+    if gap < gaps.usual { gaps.isUneven = true }
+    guard gap <= gaps.usual else {
+      if encoding == .print, trimmedLine == nil { trimmedLine = line }
+      return []
+    }
     guard let first = try peek() else { throw truncated }
     if first == UInt8(ascii: " ") { return try dataLine("value", limit: limits.value) }
-    // An editor that trims trailing spaces turns an empty value into an empty line.
     line += 1
-    guard try nextInLine() == nil else { throw failure("expected a value after one space") }
-    if encoding == .print, trimmedLine == nil { trimmedLine = line }
-    return []
+    let cause = gaps.firstAfterKey.map { "; the empty line \($0) follows a key, and may have been read as its value" }
+    throw failure("expected a value after one space" + (cause ?? ""))
+  }
+
+  private func ambiguousGap(at line: Int) -> DumpError {
+    DumpError(line: line, "this empty line may be an empty value: remove it, or put a space on it if it is one")
   }
 
   /// Decodes a line whose leading space is the next byte.

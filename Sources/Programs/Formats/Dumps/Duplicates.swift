@@ -4,14 +4,17 @@
 
 package enum Duplicates {
   /// The tree's key for one value of `key`.
-  package static func join(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
-    var pair: [UInt8] = []
-    pair.reserveCapacity(key.count + 2 + value.count)
-    for byte in key {
-      pair.append(byte)
-      if byte == 0 { pair.append(0xFF) }
+  package static func join(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] { escape(key) + [0, 0] + value }
+
+  /// The start of the tree's keys for all keys that begin with `prefix`.
+  package static func escape(_ prefix: [UInt8]) -> [UInt8] {
+    var escaped: [UInt8] = []
+    escaped.reserveCapacity(prefix.count + 2)
+    for byte in prefix {
+      escaped.append(byte)
+      if byte == 0 { escaped.append(0xFF) }
     }
-    return pair + [0, 0] + value
+    return escaped
   }
 
   /// The inverse of `join`. Nil if `join` never returns these bytes.

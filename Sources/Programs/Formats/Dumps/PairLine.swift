@@ -35,7 +35,7 @@ package struct PairLineReader: ~Copyable {
   package var value: UnsafeRawBufferPointer { valueBytes.bytes }
 
   package mutating func read(_ line: UnsafeRawBufferPointer) throws(PairLineError) {
-    guard String(validating: line, as: UTF8.self) != nil else {
+    guard Self.isUTF8(line) else {
       throw PairLineError(why: "line is not UTF-8", column: 1)
     }
     var cursor = Cursor(line: line, isLenient: isLenient)
@@ -69,9 +69,7 @@ package struct PairLineReader: ~Copyable {
 
   /// Appends a pair as a line.
   package static func append(_ pair: (key: [UInt8], value: [UInt8]), to out: inout OutBuffer) {
-    let isText =
-      String(validating: pair.key, as: UTF8.self) != nil && String(validating: pair.value, as: UTF8.self) != nil
-    if isText {
+    if pair.key.withUnsafeBytes(isUTF8), pair.value.withUnsafeBytes(isUTF8) {
       out.append("{\"key\": ")
       out.appendJSONString(pair.key, escapingHTML: false)
       out.append(", \"value\": ")
@@ -84,6 +82,15 @@ package struct PairLineReader: ~Copyable {
       Base64.encode(pair.value, into: &out)
       out.append("\"}\n")
     }
+  }
+
+  /// A `String` would copy the bytes.
+  private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    let text = bytes.assumingMemoryBound(to: UInt8.self)
+    do {
+      _ = try UTF8Span(validating: text.span)
+      return true
+    } catch { return false }
   }
 }
 
