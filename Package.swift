@@ -215,8 +215,8 @@ let package = Package(
     module(
       "NeedletailSubcommands", in: "Sources/Programs",
       dependencies: [
-        "NeedletailBackend", "NeedletailBytes", "NeedletailDumps", "NeedletailMVCC", "NeedletailMember",
-        "NeedletailMessages", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
+        "NeedletailBackend", "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC",
+        "NeedletailMember", "NeedletailMessages", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
       ]),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.

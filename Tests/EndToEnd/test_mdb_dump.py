@@ -220,7 +220,7 @@ def test_other_key_orders_are_rejected(store: Store, tmp_path: Path, flag: str) 
 
 @pytest.mark.parametrize(("dump", "message"), [
     (b"", "the input is empty"),
-    (b"x" * 100_000, "line 1: the line is longer"),
+    (b"VERSION=" + b"x" * 100_000, "line 1: the line is longer"),
     (section({b"k": b"new"}).removesuffix(b"DATA=END\n"), "line 7: the input ends"),
     (section({b"k": b"new", b"": b"v"}), "line 8: the key is empty"),
     (section({b"k": b"new"}) + b"garbage\n", "line 9: expected VERSION=3"),

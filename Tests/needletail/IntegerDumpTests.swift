@@ -28,7 +28,7 @@ final class IntegerDumpTests {
 
   private func load(_ dump: String) throws {
     var rest = Array(dump.utf8)
-    let reader = DumpReader {
+    let reader = RecordReader {
       defer { rest = [] }
       return rest
     }

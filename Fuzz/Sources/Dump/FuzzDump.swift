@@ -27,6 +27,8 @@ func fuzzDump(_ bytes: UnsafeRawBufferPointer) {
     try database.add(before)
     let expected = (try? parsed.get()).flatMap { importing($0, into: before) }
     let error = try load(text, into: database)
+    // The model knows only dumps.
+    if error == nil, isJSON(text) { return }
     precondition(
       (error == nil) == (expected != nil), "unexpected result of the import: \(error?.description ?? "success")")
     let after = try database.allContents()
@@ -41,16 +43,22 @@ private func emptyDatabase() throws -> Database {
   try Database(store: SimulatedPageStore(capacity: 4 << 20), path: "fuzz", options: Moments.options)
 }
 
-private func reader(_ text: [UInt8], _ chunkSize: Int) -> DumpReader {
+private func source(_ text: [UInt8], _ chunkSize: Int) -> ChunkSource {
   var rest = text[...]
-  return DumpReader {
+  return {
     defer { rest = rest.dropFirst(min(chunkSize, rest.count)) }
     return Array(rest.prefix(chunkSize))
   }
 }
 
+private func isJSON(_ text: [UInt8]) -> Bool {
+  let reader = RecordReader(read: source(text, .max))
+  _ = try? reader.nextSection()
+  return reader.isJSON
+}
+
 private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], DumpError> {
-  var reader = reader(text, chunkSize)
+  var reader = DumpReader(read: source(text, chunkSize))
   reader.acceptsAllKinds = true
   var sections: [DumpSection] = []
   do {
@@ -101,7 +109,7 @@ private func hasValidIntegers(_ entries: [DatabaseKind.Entry], _ kind: DatabaseK
 /// failed because of a possible loss, with --allow-incomplete.
 private func load(_ text: [UInt8], into database: Database, acceptsLoss: Bool = false) throws -> DumpError? {
   let before = try database.allContents()
-  var job = DumpImport(reader(text, .max)) { _ in }
+  var job = DumpImport(RecordReader(read: source(text, .max))) { _ in }
   do { try job.run(into: database, acceptsLoss: acceptsLoss) } catch let error as DumpError {
     let after = try database.allContents()
     precondition(after == before, "a failed import has changed the contents")

@@ -174,7 +174,7 @@ extension DatabaseCommand {
   /// The tree that `--tree` names.
   private static func tree(named name: String, _ line: Line, in source: PinnedEntries) throws(Failure) -> String {
     do throws(SnapshotError) {
-      guard let tree = DumpExport.trees(named: name, among: try source.treeNames()).first else {
+      guard let tree = UserTree.all(named: name, among: try source.treeNames()).first?.tree else {
         throw .database(.noSuchTree(name))
       }
       if line.isOn(.decompress) { return tree }
@@ -226,7 +226,7 @@ extension DatabaseCommand {
   }
 
   /// Fails if a copy of a server's database lacks entries of its log, unless `acceptsLoss`.
-  private static func checkComplete(_ file: String, applied: UInt64, acceptsLoss: Bool) throws(Failure) {
+  static func checkComplete(_ file: String, applied: UInt64, acceptsLoss: Bool) throws(Failure) {
     guard let copy = OfflineCopy(of: file) else { return }
     let shortfall = copy.shortfall(applied: applied)
     if let shortfall, !acceptsLoss { throw .failed("\(shortfall) To save it as it is, add --allow-incomplete") }

@@ -13,6 +13,8 @@ package struct DatabaseCommand: Sendable {
     case usage(String)
     /// The operation failed or found corruption: exit status 1.
     case failed(String)
+    /// The requested key does not exist: exit status 3.
+    case missing(String)
   }
 
   package let name: String
@@ -31,17 +33,17 @@ package struct DatabaseCommand: Sendable {
     package static let all = [database, log]
 
     static let database = Group(
-      word: "db", title: "Inspect, copy, restore, import and export database files.",
+      word: "db", title: "Read, inspect, copy, restore, import and export database files.",
       notes: """
             PATH is a database file, or a directory with member/db, data.ntdb or data.mdb in it. PATH is never modified.
             A running server locks its database, and only dump-page can read a locked file. For a running server, use
             needletailctl snapshot save for a copy and /metrics for statistics. Its background scrub verifies the file.
             If programs share the file, check, import and backup --skip-damaged cannot run beside a sole writer,
             or during a writer's turn.
-            check, backup, compact and export read a file of an earlier release as it is, and import converts it. stats
-            and dump-page reject it. To convert it yourself, run compact.
+            get, check, backup, compact and export read a file of an earlier release as it is, and import converts it.
+            stats and dump-page reject it. To convert it yourself, run compact.
         """,
-      commands: [check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
+      commands: [get, check, stats, readers, dumpPage, backup, compact, restore, importDump, exportDump])
 
     static let log = Group(
       word: "wal", title: "Check a write-ahead log, or truncate a corrupt one.",
@@ -84,6 +86,9 @@ package struct DatabaseCommand: Sendable {
       case .failed(let why):
         printError("\(program) \(name): \(why.escapingControls)")
         return 1
+      case .missing(let why):
+        printError("\(program) \(name): \(why)")
+        return 3
       }
     }
   }

@@ -1,4 +1,4 @@
-// Copies the entries of a dump into trees.
+// Copies the entries of a dump, or JSON lines, into trees.
 
 import NeedletailBackend
 import NeedletailDumps
@@ -7,7 +7,9 @@ struct DumpImport {
   private(set) var entries: UInt64 = 0
   /// The entries of the unnamed database that seem to describe a named database which was not imported.
   private(set) var unmatchedRecords = 0
-  private(set) var reader: DumpReader
+  private let reader: RecordReader
+  /// The argument of `--tree`.
+  private let destination: String?
   private let progress: (_ entries: UInt64) -> Void
   private var hasUnnamed = false
   private var names: Set<[UInt8]> = []
@@ -16,9 +18,9 @@ struct DumpImport {
   private var isNewFile = false
   private var separatesDefault: Bool { trees.contains(Array(DumpFormat.separateDefaultMark.utf8)) }
 
-  init(_ reader: DumpReader, progress: @escaping (_ entries: UInt64) -> Void) {
-    self.reader = reader
-    self.reader.acceptsAllKinds = true
+  init(_ reader: RecordReader, into destination: String? = nil, progress: @escaping (_ entries: UInt64) -> Void) {
+    (self.reader, self.destination) = (reader, destination)
+    reader.dump.acceptsAllKinds = true
     self.progress = progress
   }
 
@@ -27,11 +29,11 @@ struct DumpImport {
     let names =
       "the dump seems to list named databases (\(unmatchedRecords)) without their contents, and their names become keys "
       + "of the tree default. To import their contents, use mdb_dump -a"
-    let ambiguity = reader.ambiguousLine.map {
+    let ambiguity = reader.dump.ambiguousLine.map {
       "line \($0): a backslash was read as an escape, but some versions of mdb_dump -p do not escape backslashes. To be "
         + "sure of the data, dump without -p"
     }
-    let trimming = reader.trimmedLine.map {
+    let trimming = reader.dump.trimmedLine.map {
       "line \($0): an editor seems to have removed trailing spaces. Keys and values that ended in a space have lost it. "
         + "To be sure of the data, dump without -p"
     }
@@ -45,22 +47,45 @@ struct DumpImport {
     // An earlier import of the unnamed database may have left records of this dump's databases.
     let hadUnnamed = trees.contains(Array(DumpFormat.unnamedTree.utf8))
     try database.update(.durable) { update in
+      var sections = 0
       do {
-        while let section = try reader.nextSection() { try load(section, update) }
+        while let section = try reader.nextSection() {
+          guard sections == 0 || destination == nil else {
+            throw DumpError(line: reader.line, "the dump has several databases, but --tree takes one: omit --tree")
+          }
+          sections += 1
+          try reader.isJSON ? loadLines(update) : load(section, update)
+        }
       } catch let error as DatabaseError {
-        throw DumpError(line: reader.line, "\(error)")
+        throw reader.line == 0 ? DumpError("\(error)") : DumpError(line: reader.line, "\(error)")
       }
-      guard hasUnnamed || !names.isEmpty else {
+      guard sections > 0 else {
         throw DumpError("the input is empty; if the LMDB environment has no named databases, run mdb_dump without -a")
       }
-      if hasUnnamed || hadUnnamed { try deleteDatabaseRecords(update) }
+      if !reader.isJSON, hasUnnamed || hadUnnamed { try deleteDatabaseRecords(update) }
       if let loss = losses.first, !acceptsLoss {
         throw DumpError("\(loss). To import it as it is, add --allow-incomplete")
       }
     }
   }
 
-  private mutating func load(_ section: DumpReader.Section, _ update: borrowing Update) throws {
+  /// JSON lines have no flags, so they take those of the tree that exists.
+  private mutating func loadLines(_ update: borrowing Update) throws {
+    let name = destination ?? ""
+    let tree = try existingDestination() ?? UserTree(name.isEmpty ? DumpFormat.unnamedTree : name)
+    try loadEntries(into: update.anyTree(tree.tree), tree.kind, name: tree.name, mayHaveRecords: false, update)
+  }
+
+  private func existingDestination() throws(DumpError) -> UserTree? {
+    try UserTree.one(named: destination ?? "", among: trees.map { String(decoding: $0, as: UTF8.self) })
+  }
+
+  private mutating func load(_ original: DumpReader.Section, _ update: borrowing Update) throws {
+    var section = original
+    if let destination {
+      let isUnnamed = try existingDestination()?.isUnnamed ?? (destination == DumpFormat.unnamedTree)
+      section.name = isUnnamed || destination.isEmpty ? nil : destination
+    }
     if let name = section.name { names.insert(Array(name.utf8)) } else { hasUnnamed = true }
     let sharesTree = hasUnnamed && names.contains(Array(DumpFormat.unnamedTree.utf8))
     // Programs of an older file may know the unnamed database as `default`, so only a new file can separate the two.
@@ -74,21 +99,30 @@ struct DumpImport {
           + "change the name in the dump's database= line")
     }
     let tree = try update.anyTree(claimTree(for: section))
-    let kind = section.kind
+    try loadEntries(into: tree, section.kind, name: section.name ?? "", mayHaveRecords: original.name == nil, update)
+  }
+
+  private mutating func loadEntries(
+    into tree: TreeName, _ kind: DatabaseKind, name: String, mayHaveRecords: Bool, _ update: borrowing Update
+  ) throws {
     var previous: DatabaseKind.Entry?
     while try reader.nextEntry() {
-      let entry = (key: reader.key, value: reader.value)
-      if kind.hasIntegers {
-        // The tree may have older entries, and the dump may be unsorted.
-        if previous == nil || (kind.hasIntegerValues && previous?.key != entry.key) {
-          previous = try Self.neighbour(of: entry.key, kind, in: tree, update)
+      if kind == .plain {
+        try reader.withEntry { try Self.store($0.bytes, $1.bytes, in: tree, update) }
+      } else {
+        let entry = reader.withEntry { (key: Array($0), value: Array($1)) }
+        if kind.hasIntegers {
+          // The tree may have older entries, and the input may be unsorted.
+          if previous == nil || (kind.hasIntegerValues && previous?.key != entry.key) {
+            previous = try Self.neighbour(of: entry.key, kind, in: tree, update)
+          }
+          try checkSizes(of: entry, beside: previous, kind, name: name)
+          previous = entry
         }
-        try checkSizes(of: entry, beside: previous, in: section)
-        previous = entry
+        let (key, value) = kind.encode(entry)
+        try Self.store(key.span.bytes, value.span.bytes, in: tree, update)
       }
-      let stored = kind.encode(entry)
-      try Self.store(stored.key, stored.value, in: tree, update)
-      if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) { unmatchedRecords += 1 }
+      if mayHaveRecords, DumpFormat.isDatabaseRecord(reader.dump.value) { unmatchedRecords += 1 }
       entries += 1
       progress(entries)
     }
@@ -122,12 +156,14 @@ struct DumpImport {
   }
 
   private func checkSizes(
-    of entry: DatabaseKind.Entry, beside other: DatabaseKind.Entry?, in section: DumpReader.Section
+    of entry: DatabaseKind.Entry, beside other: DatabaseKind.Entry?, _ kind: DatabaseKind, name: String
   ) throws(DumpError) {
-    guard let fault = section.kind.sizeFault(of: entry, beside: other) else { return }
+    guard let fault = kind.sizeFault(of: entry, beside: other) else { return }
+    let advice =
+      reader.isJSON
+      ? "give its little-endian bytes in base64" : "correct the entry, or dump the others with mdb_dump -s"
     throw DumpError(
-      line: fault.isInKey ? reader.line - 1 : reader.line,
-      "database '\(section.name ?? "")' has \(fault.reason): correct the entry, or dump the others with mdb_dump -s")
+      line: fault.isInKey ? reader.keyLine : reader.line, "database '\(name)' has \(fault.reason): \(advice)")
   }
 
   /// An entry of the tree, which has `key` if any has. Its value is left out unless it is a duplicate.
@@ -142,15 +178,15 @@ struct DumpImport {
   }
 
   private static func store(
-    _ key: [UInt8], _ value: [UInt8], in tree: TreeName, _ update: borrowing Update
+    _ key: RawSpan, _ value: RawSpan, in tree: TreeName, _ update: borrowing Update
   ) throws(DatabaseError) {
     do {
       // Dumps are normally sorted, and appending leaves pages full.
-      return try update.putValue(key.span.bytes, value.span.bytes, in: tree, appends: true)
+      return try update.putValue(key, value, in: tree, appends: true)
     } catch {
       guard error == .unsorted else { throw error }
     }
-    try update.putValue(key.span.bytes, value.span.bytes, in: tree)
+    try update.putValue(key, value, in: tree)
   }
 
   private static func trees(of database: Database) throws(DatabaseError) -> Set<[UInt8]> {
