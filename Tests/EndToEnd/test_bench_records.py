@@ -10,6 +10,8 @@ import pytest
 from benchrun import Bench, Run
 from browser import Browser, program
 from launcher import FAST_ELECTIONS, Launcher, etcd
+from test_compressed_trees import File
+from test_mdb_dump import output
 
 READS = ["get", "getfresh", "getsame", "multiget", "zipf", "miss", "seek", "scan100", "full", "count"]
 WRITES = ["load", "bulk", "queue", "ow1000", "ow1000sync", "churn", "churnzipf", "churnseq", "commit1", "commit100"]
@@ -34,7 +36,7 @@ def engine(bench: Bench, flags: str) -> Run:
     return bench.measure(f"engine --reps 1 --thin 100 {flags}")
 
 
-def test_every_format_gives_the_same_records(bench: Bench, launcher: Launcher, tmp_path: Path) -> None:
+def test_every_format_gives_the_same_records(bench: Bench, launcher: Launcher, programs: Path, tmp_path: Path) -> None:
     records = {b"plain": b"text", b"empty": b"", b"\0\xff\n": b"\x80\0\r\n", "é \"".encode(): b"v" * 9000}
     for name, server in (("etcd", etcd()), ("needletail", "")):
         node = launcher.node(name).start(*FAST_ELECTIONS, program=server).ready()
@@ -48,11 +50,16 @@ def test_every_format_gives_the_same_records(bench: Bench, launcher: Launcher, t
     (tmp_path / "lines").write_text(node.ctl("dump"))
     for command in (f"mdb_load -n -f {save(bench, records)}", "mdb_dump -n -f hex", "mdb_dump -n -p -f printable"):
         subprocess.run([*command.split(), "lmdb"], cwd=tmp_path, check=True)
+    embedded = File(programs, tmp_path / "embedded")
+    output(embedded.load((tmp_path / "lines").read_bytes()))
+    embedded.compact("compressed", "--compress").backup()
+    launcher.ctl("snapshot", "restore", str(tmp_path / "needletail.snapshot"), "--data-dir", str(tmp_path / "server")).check_returncode()
 
     def identity(file: str) -> tuple[str, int, str]:
         return engine(bench, f"--engines lmdb --tests full --data-file {file}").values("data", "n", "data_hash")[0]
 
-    found = {file: identity(file) for file in ("lines", "hex", "printable", "etcd.snapshot", "needletail.snapshot")}
+    files = ("lines", "hex", "printable", "etcd.snapshot", "needletail.snapshot", "compressed", "compressed.snapshot", "server/member/db")
+    found = {file: identity(file) for file in files}
     assert set(found.values()) == {("file", len(records), found["lines"][2])}, found
     assert identity(save(bench, records | {b"plain": b"texT"})) != found["lines"]
 

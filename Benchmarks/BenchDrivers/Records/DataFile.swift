@@ -1,5 +1,5 @@
-// Reads the user's records with the product's parsers: JSON lines, an LMDB dump, or a snapshot of etcd or Needletail.
-// The first bytes decide the format. No message contains a key or a value.
+// Reads the user's records with the product's parsers: JSON lines, an LMDB dump, a snapshot of etcd or Needletail, or a
+// database file. The first bytes decide the format. No message contains a key or a value.
 import Foundation
 import NeedletailBackend
 import NeedletailDumps
@@ -10,8 +10,7 @@ import NeedletailSnapshot
 import NeedletailSnapshotTools
 
 final class DataFile {
-  private static let lineMax = 1 << 30
-  static let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
+  private static let recordMax = 1 << 30
 
   private let path: String
   private let descriptor: Int32
@@ -20,8 +19,6 @@ final class DataFile {
   private let prefix: [UInt8]
   private let table: RecordTable
   private var progress: ProgressLine
-  /// Bytes that have been read and not yet parsed.
-  private var ahead: [UInt8] = []
   private var position = 0
   /// The position at the end of the last line or dump entry. The parser buffers what it has read since.
   private var recordStart = 0
@@ -55,9 +52,13 @@ final class DataFile {
     }
     guard status.st_mode & S_IFMT != S_IFDIR else {
       close(descriptor)
+      let files = ["member/db", "data.ntdb"].map { "\(path)/\($0)" }
+      if let file = files.first(where: { access($0, F_OK) == 0 }) {
+        throw BenchError("\(path) is a directory: name its database file, \(file)")
+      }
       throw BenchError(
         access(path + "/data.mdb", F_OK) == 0
-          ? "\(path) is an LMDB database, not a dump: pipe the output of `mdb_dump DIR`, with --data-file -"
+          ? "\(path) is a directory: pipe the output of `mdb_dump DIR` with --data-file -, or name its data.mdb if that is Needletail's"
           : "\(path) is a directory, not a data file: save a server's records with `needletailctl snapshot save FILE`")
     }
     (self.path, self.descriptor, self.prefix) = (path == "-" ? "/dev/stdin" : path, descriptor, Array(prefix.utf8))
@@ -68,47 +69,29 @@ final class DataFile {
   deinit { close(descriptor) }
 
   private func parse() throws {
-    while ahead.count < 4096, Self.firstByte(of: ahead[...]) != UInt8(ascii: "["), case let more = try readChunk(),
-      !more.isEmpty
-    { ahead += more }
-    let (isBolt, isOwn) = (
-      ahead.dropFirst(16).starts(with: [0xED, 0xDA, 0x0C, 0xED]), ahead.starts(with: "NTSNAPSH".utf8)
+    let reader = RecordReader(isLenient: true, lineMax: Self.recordMax, read: nextChunk)
+    let start = try reader.start()
+    let (isBolt, isSnapshot, isDatabase) = (
+      start.dropFirst(16).starts(with: [0xED, 0xDA, 0x0C, 0xED]), start.starts(with: "NTSNAPSH".utf8),
+      start.starts(with: "NEEDLETL".utf8)
     )
-    if isBolt || isOwn {
-      guard size != nil else { throw BenchError("a snapshot cannot be read from a pipe: save it to a file") }
-      return try isBolt ? parseEtcdSnapshot() : parseSnapshot()
+    if isBolt || isSnapshot || isDatabase {
+      guard size != nil else {
+        throw BenchError("a \(isDatabase ? "database" : "snapshot") cannot be read from a pipe: save it to a file")
+      }
+      return try isBolt ? parseEtcdSnapshot() : isSnapshot ? parseSnapshot() : parseDatabase(path)
     }
-    if let explanation = ForeignFormat.explanation(start: ahead) {
+    if let explanation = ForeignFormat.explanation(start: start) {
       throw BenchError(explanation + (explanation.contains("pipe") ? ", with --data-file -" : ""))
     }
-    let text = ahead.trimmingPrefix(Self.byteOrderMark).drop { " \t\r\n".utf8.contains($0) }
-    if text.starts(with: "VERSION=".utf8) { return try parseDump() }
-    guard !text.prefix(32).contains(0) else {
-      throw BenchError(
-        "unknown format: expected JSON lines in UTF-8, the output of mdb_dump or `needletail db export`, or a snapshot")
-    }
-    try parseLines()
-  }
-
-  /// The first byte that is neither white space nor part of a byte order mark.
-  private static func firstByte(of text: ArraySlice<UInt8>) -> UInt8? {
-    text.first { $0 == 0 || $0 > 32 && !byteOrderMark.contains($0) }
+    try parseText(reader)
   }
 
   // MARK: Input and output
 
-  /// Empty at the end.
   private func nextChunk() throws(DumpError) -> [UInt8] {
-    if ahead.isEmpty { try readChunk() } else { exchange(&ahead, with: []) }
-  }
-
-  private func readChunk() throws(DumpError) -> [UInt8] {
-    var count = -1
-    let chunk = [UInt8](unsafeUninitializedCapacity: 1 << 16) { buffer, filled in
-      repeat { count = Glibc.read(descriptor, buffer.baseAddress, buffer.count) } while count < 0 && errno == EINTR
-      filled = max(0, count)
-    }
-    guard count >= 0 else { throw DumpError("cannot read the data file: " + String(cString: strerror(errno))) }
+    let chunk = try readChunk(of: descriptor, name: "the data file")
+    let count = chunk.count
     let (pending, step) = (position - recordStart, FreeMemory.checkedBytes)
     if pending / step < (pending + count) / step {
       do { try requireMemory(forParsing: pending + count) } catch { throw DumpError("\(error)") }
@@ -139,7 +122,7 @@ final class DataFile {
   private func add(_ key: Bytes, _ value: Bytes?) throws {
     guard !key.isEmpty else { throw BenchError("the key is empty") }
     let length = table.prefix.count + key.count + (value?.count ?? 0)
-    guard length <= Self.lineMax else { throw BenchError("a record is longer than 1 GiB") }
+    guard length <= Self.recordMax else { throw BenchError("a record is longer than 1 GiB") }
     if namespace == nil { namespace = table.prefix }
     if namespace != table.prefix { hasSeveralNamespaces = true }
     try table.add(key, value)
@@ -147,69 +130,30 @@ final class DataFile {
 
   // MARK: Formats
 
-  private func parseLines() throws {
-    var (line, number, isBlank) = ([UInt8](), 1, true)
-    var reader = PairLineReader(isLenient: true)
-    func append(_ text: ArraySlice<UInt8>) throws {
-      // An array is often a single line with the whole file, so it is rejected before that is read.
-      if isBlank, let first = Self.firstByte(of: text) {
-        guard first != UInt8(ascii: "[") else {
-          throw DumpError(line: number, "expected one object per line, not an array: convert it with `jq -c '.[]'`")
-        }
-        isBlank = false
-      }
-      line += text
-      guard line.count <= Self.lineMax else { throw DumpError(line: number, "the line is longer than 1 GiB") }
-    }
-    func endLine() throws {
-      try requireMemory(forParsing: line.count)
-      // Concatenated files may each have a byte order mark.
-      if line.starts(with: Self.byteOrderMark) { line.removeFirst(3) }
-      if line.contains(where: { $0 > 32 }) {
-        do {
-          try line.withUnsafeBytes { try reader.read($0) }
-          try add(reader.key, reader.value)
-        } catch {
-          let form =
-            error is PairLineError ? #"; expected {"key": "…", "value": "…"}, as `needletailctl dump` writes it"# : ""
-          throw DumpError(line: number, "\(error)" + form)
-        }
-      }
-      line.removeAll(keepingCapacity: line.count < FreeMemory.checkedBytes)
-      (number, isBlank, recordStart) = (number + 1, true, position)
-    }
-    while case var rest = try nextChunk()[...], !rest.isEmpty {
-      while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
-        try append(rest[..<end])
-        try endLine()
-        rest = rest[(end + 1)...]
-      }
-      try append(rest)
-    }
-    try endLine()
-  }
-
-  private func parseDump() throws {
-    var reader = DumpReader(read: nextChunk)
-    reader.acceptsReversedKeys = true
+  private func parseText(_ reader: RecordReader) throws {
+    reader.dump.acceptsReversedKeys = true
     var (names, described) = (0, 0)
     while let section = try reader.nextSection() {
-      enter(namespace: section.name ?? "")
+      if !reader.isJSON { enter(namespace: section.name ?? "") }
       if section.name != nil { names += 1 }
       recordStart = position
       while try reader.nextEntry() {
         recordStart = position
-        if section.name == nil, DumpFormat.isDatabaseRecord(reader.value) {
+        if section.name == nil, DumpFormat.isDatabaseRecord(reader.dump.value) {
           described += 1
-        } else {
-          // Reversing the bytes gives every engine LMDB's order.
-          let key = section.hasReversedKeys ? reader.key.reversed() : reader.key
-          try key.withUnsafeBytes { key in try reader.value.withUnsafeBytes { try add(key, $0) } }
+          continue
         }
+        do {
+          try reader.withEntry { key, value in
+            guard section.hasReversedKeys else { return try add(key, value) }
+            // Reversing the bytes gives every engine LMDB's order.
+            try Array(key.reversed()).withUnsafeBytes { try add($0, value) }
+          }
+        } catch { throw DumpError(line: reader.line, "\(error)") }
       }
     }
     if described > names { printToStderr("warning: \(path) lacks named databases: dump them with mdb_dump -a") }
-    if let line = reader.ambiguousLine ?? reader.trimmedLine {
+    if let line = reader.dump.ambiguousLine ?? reader.dump.trimmedLine {
       printToStderr("warning: \(path), line \(line): backslashes or trailing spaces may be lost: dump without -p")
     }
   }
@@ -222,25 +166,57 @@ final class DataFile {
     }
   }
 
-  /// A server's snapshot gives its live keys, and the backup of an embedded database all of its trees.
   private func parseSnapshot() throws {
     let reader = try SnapshotReader(path)
-    guard !reader.header.hasCompressedTrees else {
-      throw SnapshotError.library(
-        "the snapshot has compressed trees: back up a copy that needletail db compact --decompress has made")
-    }
+    guard !reader.header.hasCompressedTrees else { return try parseRestored() }
     reader.canAllocate = canAllocate
     let (names, isServer) = (reader.header.trees.map(\.name), reader.header.words[StoreWord.format] != 0)
     var (lastTree, isWanted) = (-1, false)
     func take(_ tree: Int, _ key: Bytes, _ value: Bytes) throws(SnapshotError) {
-      if exchange(&lastTree, with: tree) != tree {
-        enter(namespace: names[tree])
-        isWanted = !isServer || names[tree] == "current"
-      }
-      guard isWanted else { return }
-      guard let value = isServer ? StoredRecord(value)?.value : value else { throw .library("a record is malformed") }
-      do { try add(key, value) } catch { throw .library("\(error)") }
+      if exchange(&lastTree, with: tree) != tree { isWanted = enter(tree: names[tree], isServer: isServer) }
+      do { if isWanted { try addStored(key, value, isServer: isServer) } } catch { throw .library("\(error)") }
     }
     while try reader.next(take) { advance(to: Int(reader.position)) }
+  }
+
+  /// Decoding a value takes a lookup of its dictionary, which a snapshot cannot do.
+  private func parseRestored() throws {
+    let directory = try TemporaryDirectory(in: nil)
+    defer { directory.remove() }
+    try Database.restore(path, to: directory.path + "/db")
+    try parseDatabase(directory.path + "/db")
+  }
+
+  private func parseDatabase(_ file: String) throws {
+    var options = DatabaseOptions()
+    (options.readOnly, options.create) = (true, false)
+    let database: Database
+    do { database = try Database.open(file, options) } catch {
+      guard case .inUse = error else { throw error }
+      throw BenchError("another process has locked the database: stop it, or use a snapshot")
+    }
+    defer { database.close() }
+    var reader = try Reader(database: database, checks: .entries)
+    let snapshot = reader.begin()
+    let view = try snapshot.view()
+    let isServer = view.words[StoreWord.format] != 0
+    for tree in try snapshot.treeNames() where enter(tree: tree, isServer: isServer) {
+      try view.forEachEntry(of: tree) { key, value in
+        try addStored(key, value, isServer: isServer)
+        progress.show(counted("\(table.count)", "record"))
+      }
+    }
+    withExtendedLifetime(snapshot) {}
+  }
+
+  /// Returns whether the tree has records: a server's live keys, or any data of an embedded database.
+  private func enter(tree: String, isServer: Bool) -> Bool {
+    enter(namespace: tree)
+    return isServer ? tree == "current" : tree != keyTypesTree
+  }
+
+  private func addStored(_ key: Bytes, _ value: Bytes, isServer: Bool) throws {
+    guard let value = isServer ? StoredRecord(value)?.value : value else { throw BenchError("a record is malformed") }
+    try add(key, value)
   }
 }

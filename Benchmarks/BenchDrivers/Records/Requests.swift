@@ -30,7 +30,7 @@ package final class Requests {
         if let explanation = ForeignFormat.explanation(start: Array(chunk)) {
           throw BenchError("the requests file \(path): \(explanation)")
         }
-        chunk.trimPrefix(DataFile.byteOrderMark)
+        chunk.trimPrefix(LineReader.byteOrderMark)
       }
       let parts = chunk.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
       for (index, part) in parts.enumerated() {
