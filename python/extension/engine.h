@@ -61,6 +61,14 @@ static inline bool starts_with(nt_bytes bytes, nt_bytes prefix) {
   return bytes.size >= prefix.size && memcmp(bytes.data, prefix.data, prefix.size) == 0;
 }
 static inline bool are_equal(nt_bytes a, nt_bytes b) { return a.size == b.size && starts_with(a, b); }
+static inline int compare(nt_bytes a, nt_bytes b) {
+  return memcmp(a.data, b.data, a.size < b.size ? a.size : b.size) ?: (a.size > b.size) - (a.size < b.size);
+}
+/* The stored keys from start up to but excluding stop. If stop.data is NULL, the range includes the last key. */
+typedef struct { nt_bytes start, stop; } Range;
+static inline bool is_in_range(nt_bytes key, Range range) {
+  return compare(key, range.start) >= 0 && (!range.stop.data || compare(key, range.stop) < 0);
+}
 /* object is a bytes object. */
 static inline nt_bytes object_bytes(PyObject *object) {
   return (nt_bytes){PyBytes_AsString(object), (size_t)Py_SIZE(object)};
@@ -76,8 +84,8 @@ typedef struct {
 
 /* The state of the module. Each interpreter has its own, which is never freed. */
 typedef struct {
-  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *limited_iterator, *view, *page_count,
-      *local_store, *key_value;
+  PyTypeObject *environment, *database, *transaction, *cursor, *iterator, *limited_iterator, *range_iterator, *view,
+      *page_count, *local_store, *key_value;
 } Types;
 
 /* One result of nt_open. The environment, its write transaction, and each commit and sync hold a reference. Read
@@ -209,7 +217,7 @@ extern unsigned long process_generation;
 /* All environments of the process. */
 extern Link environments;
 extern PyType_Spec environment_spec, database_spec, transaction_spec, cursor_spec, iterator_spec,
-    limited_iterator_spec, view_spec, page_count_spec;
+    limited_iterator_spec, range_iterator_spec, view_spec, page_count_spec;
 
 /* The types of the interpreter that owns type, which is one of them or a subclass. */
 const Types *types_of(PyTypeObject *type);
@@ -391,6 +399,12 @@ int record_remove(Transaction *txn, const Database *db, nt_tree *tree, nt_bytes 
 /* Returns the previous raw value or None. A NULL value deletes the key, or its first duplicate. */
 PyObject *record_exchange(Transaction *txn, Database *db, nt_tree *tree, nt_bytes key, const Py_buffer *value);
 
+/* ranges.c */
+
+PyObject *range_items(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *range_count(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *range_delete(Transaction *txn, FASTCALL_PARAMETERS);
+
 /* pairs.c */
 
 void pair_free(Pair *pair);
@@ -460,12 +474,13 @@ int names_separate_default(nt_txn *txn, Attachment *attachment);
 
 /* Returns NT_NOT_FOUND for an entry that lists a database. */
 int names_filter(Transaction *txn, nt_bytes key, nt_bytes value);
-/* As nt_cursor_get, nt_put and nt_delete. */
+/* As nt_cursor_get, nt_put, nt_delete and nt_delete_range. */
 int names_skip(Transaction *txn, nt_cursor *handle, int operation, nt_bytes *key, nt_bytes *value);
 int names_put(Transaction *txn, nt_bytes key, nt_bytes value, uint32_t flags);
 int names_delete(Transaction *txn, nt_bytes key);
-/* Subtracts the records from the number of the main tree's entries. */
-int names_discount(Transaction *txn, uint64_t *entries);
+int names_delete_range(Transaction *txn, Range range, uint64_t *count);
+/* Subtracts the records from the number of the main tree's entries in range. */
+int names_discount(Transaction *txn, Range range, uint64_t *entries);
 /* Deletes the record of a dropped database, unless the program has put a value of its own in that place. */
 bool names_unlist(Transaction *txn, const Database *db);
 
@@ -542,6 +557,7 @@ bool duplicates_delete_current(Cursor *cursor, nt_tree *tree, bool all_values);
 
 /* To be called after entries that start with key were deleted from tree. except may be NULL. */
 bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *except);
+bool gaps_open_range(Transaction *txn, nt_tree *tree, Range range);
 /* Prepares a cursor with a deleted_key for *operation, which it may replace. */
 COLD bool gap_leave(Cursor *cursor, int *operation);
 

@@ -5,14 +5,9 @@
  * successor, and therefore repeats a record that was put back. */
 #include "engine.h"
 
-static int compare(nt_bytes a, nt_bytes b) {
-  int order = memcmp(a.data, b.data, a.size < b.size ? a.size : b.size);
-  return order != 0 ? order : (a.size > b.size) - (a.size < b.size);
-}
-
 static bool is_result(int code) { return code == NT_NOT_FOUND || succeeded(code); }
 
-/* The cursor's key starts like those that were deleted from tree, but it may be longer or belong to another tree. */
+/* The cursor's key is like those that were deleted from tree, but it may be longer or belong to another tree. */
 static bool open_gap(Cursor *cursor, nt_tree *tree) {
   uint64_t left;
   int code = cursor_fetch(cursor, NT_CURRENT, NULL, NULL);
@@ -36,6 +31,17 @@ bool gaps_open(Transaction *txn, nt_tree *tree, nt_bytes key, const Cursor *exce
     Cursor *cursor = LINK_OWNER(Cursor, node);
     if (cursor != except && cursor->on_entry && starts_with(cursor->last_key, key) && !open_gap(cursor, tree))
       return false;
+  }
+  return true;
+}
+
+bool gaps_open_range(Transaction *txn, nt_tree *tree, Range range) {
+  for (Link *node = txn->cursors.next; node != &txn->cursors; node = node->next) {
+    Cursor *cursor = LINK_OWNER(Cursor, node);
+    if (cursor->on_entry && is_in_range(cursor->last_key, range) && !open_gap(cursor, tree)) return false;
+    /* A range has all values of its keys. */
+    if (cursor->pairs && cursor->pairs == tree && cursor->deleted_key && is_in_range(pair_key(&cursor->key), range))
+      cursor->is_key_deleted = true;
   }
   return true;
 }

@@ -56,6 +56,7 @@ static int execute(PyObject *module) {
                add_type(module, &transaction_spec, &types->transaction) &&
                add_type(module, &cursor_spec, &types->cursor) && add_type(module, &iterator_spec, &types->iterator) &&
                add_type(module, &limited_iterator_spec, &types->limited_iterator) &&
+               add_type(module, &range_iterator_spec, &types->range_iterator) &&
                add_type(module, &view_spec, &types->view) && add_type(module, &local_store_spec, &types->local_store) &&
                add_type(module, &page_count_spec, &types->page_count) &&
                (types->key_value = PyStructSequence_NewType(&key_value_description)) &&

@@ -5,6 +5,8 @@
  * there. So its calls treat a record as absent. A row of its own may take a record's place. */
 #include "engine.h"
 
+#include <stdlib.h>
+
 /* DATABASE_RECORD of _trees.py. */
 static const unsigned char record_bytes[48] = {[40 ... 47] = 0xFF};
 static const nt_bytes record = {record_bytes, sizeof record_bytes};
@@ -79,14 +81,41 @@ int names_delete(Transaction *txn, nt_bytes key) {
   return are_equal(value, record) ? NT_NOT_FOUND : nt_put(txn->handle, NULL, key, record, 0);
 }
 
-int names_discount(Transaction *txn, uint64_t *entries) {
+static nt_bytes without_mark(nt_bytes tree) { return (nt_bytes){tree.data, strnlen(tree.data, tree.size)}; }
+
+/* As in names_delete, a database whose name was a key has its record afterwards. */
+int names_delete_range(Transaction *txn, Range range, uint64_t *count) {
+  const nt_bytes *trees;
+  size_t tree_count;
+  uint64_t negated_records = 0;
+  int code = names_discount(txn, range, &negated_records);
+  if (code != NT_OK || (code = nt_tree_names_bytes(txn->handle, &trees, &tree_count)) != NT_OK) return code;
+  bool *is_listed = calloc(tree_count + 1, sizeof *is_listed);
+  if (!is_listed) return NT_IO;
+  for (size_t at = 0; code == NT_OK && at < tree_count; at++) {
+    nt_bytes name = without_mark(trees[at]);
+    if (!is_in_range(name, range)) continue;
+    if ((code = find_database(txn, name)) == NT_OK) code = nt_get(txn->handle, NULL, name, NULL);
+    is_listed[at] = code == NT_OK;
+    if (code == NT_NOT_FOUND) code = NT_OK;
+  }
+  if (code == NT_OK) code = nt_delete_range(txn->handle, NULL, range.start, range.stop.data ? &range.stop : NULL, count);
+  if (code == NT_OK) *count += negated_records;
+  for (size_t at = 0; code == NT_OK && at < tree_count; at++) {
+    if (is_listed[at]) code = nt_put(txn->handle, NULL, without_mark(trees[at]), record, 0);
+  }
+  free(is_listed);
+  return code;
+}
+
+int names_discount(Transaction *txn, Range range, uint64_t *entries) {
   const nt_bytes *trees;
   size_t count;
   nt_bytes previous = NO_BYTES, value;
   int code = nt_tree_names_bytes(txn->handle, &trees, &count);
   for (size_t at = 0; code == NT_OK && at < count; at++) {
-    nt_bytes name = {trees[at].data, strnlen(trees[at].data, trees[at].size)};
-    if (are_equal(name, previous)) continue;
+    nt_bytes name = without_mark(trees[at]);
+    if (are_equal(name, previous) || !is_in_range(name, range)) continue;
     code = nt_get(txn->handle, NULL, previous = name, &value);
     if (code == NT_OK && (code = names_filter(txn, name, value)) == NT_NOT_FOUND) --*entries;
     if (code == NT_NOT_FOUND) code = NT_OK;

@@ -309,6 +309,17 @@ static PyMethodDef methods[] = {
     FASTCALL("delete", record_delete_restated,
              "delete($self, /, key, value=b'', db=None)\n--\n\n"
              "Delete key, or with dupsort and a value only that value. Return whether it existed."),
+    FASTCALL("items", range_items,
+             "items($self, /, *, prefix=None, start=None, stop=None, db=None, reverse=False, limit=None)\n--\n\n"
+             "Iterate over the (key, value) pairs whose keys begin with prefix, or lie from start up to but excluding "
+             "stop. reverse=True begins at the end of the same range. With dupsort, each value is a pair."),
+    FASTCALL("count", range_count,
+             "count($self, /, *, prefix=None, start=None, stop=None, db=None)\n--\n\n"
+             "Return the number of pairs that items() would yield, without reading them."),
+    FASTCALL("delete_range", range_delete,
+             "delete_range($self, /, *, prefix=None, start=None, stop=None, db=None)\n--\n\n"
+             "Delete the pairs that items() would yield, and return their number. One bound is required; prefix=b'' "
+             "deletes all pairs."),
     FASTCALL("drop", tree_drop_restated,
              "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
     FASTCALL("stat", tree_stat_restated,

@@ -6,6 +6,7 @@
 /* What follows a database's name in that of its tree: see _trees.py. */
 static const nt_bytes marks[] = {{"", 0}, {"\0", 1}, {"\0k", 2}, {"\0kd", 3}, {"\0i", 2}, {"\0ki", 3}};
 enum { MARK_COUNT = sizeof marks / sizeof *marks, MARK_MAX = 3 };
+static const Range all_keys = {.start = {"", 0}};
 
 int tree_find_marks(nt_txn *txn, nt_bytes name, unsigned *found) {
   *found = 0;
@@ -131,7 +132,7 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
 
 bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count) {
   return succeeded(nt_count(txn->handle, tree, count)) &&
-         (!has_flag(db, HIDES_NAMES) || succeeded(names_discount(txn, count)));
+         (!has_flag(db, HIDES_NAMES) || succeeded(names_discount(txn, all_keys, count)));
 }
 
 /* Data loaders call stat() for the number of entries, which must not read the whole file. See _statistics.py. */
@@ -146,7 +147,7 @@ PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS) {
   nt_tree_stats stats = {.size = sizeof stats};
   PyThreadState *thread = transaction_suspend(txn, pages);
   int code = pages ? nt_tree_stat(txn->handle, tree, &stats) : nt_count(txn->handle, tree, &stats.entries);
-  if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_discount(txn, &stats.entries);
+  if (code == NT_OK && has_flag(db, HIDES_NAMES)) code = names_discount(txn, all_keys, &stats.entries);
   transaction_resume(txn, thread);
   if (!succeeded(code)) return NULL;
   typedef unsigned long long Count;

@@ -95,6 +95,18 @@ with env.begin(write={write}) as txn:
 """)
 
 
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_range_reads_only_its_pages(cold: Path, reverse: bool) -> None:
+    run(cold, f"""
+with needletail.open(sys.argv[1], readonly=True, warm=False).begin() as txn:
+    assert txn.contains(b"00070000")
+    before = bytes_read()
+    assert sum(value == key * 25 for key, value in txn.items(prefix=b"00070", reverse={reverse})) == 1000
+    assert txn.count(start=b"00010000", stop=b"00140000") == 130_000
+    assert bytes_read() - before < 70 * 4096, bytes_read() - before
+""")
+
+
 @pytest.mark.parametrize("read", ["txn.get", "txn.contains", "txn.cursor().set_range", "lambda key: txn.get_many([key])"])
 def test_a_cold_reader_releases_the_gil(cold, read):
     # With this switch interval, another thread runs only when a call releases the GIL.

@@ -81,7 +81,7 @@ def test_every_method_raises_after_the_end(env, end, write, dupsort):
     for owner in (txn, cursor):
         for name in {name for name in dir(owner) if name[0] != "_"} - {"abort", "close", "env", "txn"}:
             with pytest.raises(needletail.Error, match="ended|aborted"):
-                getattr(owner, name)(*arguments.get(name, ()))
+                getattr(owner, name)(*arguments.get(name, ()), **({"prefix": b""} if name == "delete_range" else {}))
     with pytest.raises(needletail.Error):
         next(iterator)
 
