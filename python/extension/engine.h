@@ -458,6 +458,8 @@ PyObject *tree_report_compression(Transaction *txn, PyObject *db);
 PyObject *tree_train(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_names(Transaction *txn, NO_PARAMETERS);
 PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *tree_rename(Transaction *txn, FASTCALL_PARAMETERS);
+PyObject *tree_rename_stored(Transaction *txn, FASTCALL_PARAMETERS);
 PyObject *tree_stat(Transaction *txn, FASTCALL_PARAMETERS);
 bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count);
 

@@ -322,6 +322,9 @@ static PyMethodDef methods[] = {
              "deletes all pairs."),
     FASTCALL("drop", tree_drop_restated,
              "drop($self, /, db, delete=True)\n--\n\nDelete a named database, or with delete=False only its entries."),
+    FASTCALL("rename", tree_rename,
+             "rename($self, /, db, name)\n--\n\nGive a named database a name that no database has, and return its new "
+             "handle. db goes on standing for the old name."),
     FASTCALL("stat", tree_stat_restated,
              "stat($self, /, db=None, pages=False)\n--\n\nReturn statistics of a database. The depth and the page "
              "counts need a read of the whole tree, which happens when they are first used, or at once with pages=True."),
@@ -331,6 +334,7 @@ static PyMethodDef methods[] = {
     NOARGS("abort", abort_method, "abort($self, /)\n--\n\nAbort the transaction, unless it has ended."),
     {"_tree_marks", (PyCFunction)tree_marks, METH_O, NULL},
     FASTCALL("_create_tree", tree_create, NULL),
+    FASTCALL("_rename_tree", tree_rename_stored, NULL),
     {"_is_compressed", (PyCFunction)tree_report_compression, METH_O, NULL},
     FASTCALL("_train", tree_train, NULL),
     NOARGS("_check_entries", check_entries, NULL),

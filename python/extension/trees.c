@@ -1,4 +1,4 @@
-/* The methods of Transaction that create, list, measure or delete databases. */
+/* The methods of Transaction that create, list, measure, rename or delete databases. */
 #include "engine.h"
 
 #include <stdlib.h>
@@ -128,6 +128,34 @@ PyObject *tree_drop(Transaction *txn, FASTCALL_PARAMETERS) {
   int code = deletes && tree ? nt_tree_drop(txn->handle, tree) : nt_tree_clear(txn->handle, tree);
   transaction_resume(txn, thread);
   return edited(txn, code) && (!deletes || !tree || names_unlist(txn, db)) ? Py_NewRef(Py_None) : NULL;
+}
+
+/* _trees.py chooses the name of the tree, as it does for open_db(). */
+PyObject *tree_rename(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "rename", 2, {"db", "name"});
+  Database *db = NULL;
+  nt_tree *tree;
+  if (!parse_database(argument[0], txn->env, &db) || !database_enter(db, txn, &tree) ||
+      !edited(txn, txn->write ? NT_OK : NT_NOT_WRITABLE))
+    return NULL;
+  if (!db->name || names_is_alias(db)) return raise_error("IncompatibleError", "cannot rename the main database");
+  return PyObject_CallMethod((PyObject *)txn->env, "_rename", "OOOO", txn, db, db->name, argument[1]);
+}
+
+PyObject *tree_rename_stored(Transaction *txn, FASTCALL_PARAMETERS) {
+  PARSE(argument, "_rename_tree", 2, {"db", "name"});
+  Database *db = NULL;
+  nt_tree *tree;
+  if (PyBytes_Size(argument[1]) < 0 || !parse_database(argument[0], txn->env, &db) || !database_enter(db, txn, &tree))
+    return NULL;
+  nt_bytes name = object_bytes(argument[1]);
+  pages_before_edit(txn);
+  txn->existing_tree = txn->sized_tree = NULL;
+  /* The library may have to copy the entries. */
+  PyThreadState *thread = transaction_suspend(txn, true);
+  int code = nt_tree_rename_bytes(txn->handle, tree, name);
+  transaction_resume(txn, thread);
+  return edited(txn, code) ? Py_NewRef(Py_None) : NULL;
 }
 
 bool tree_count(Transaction *txn, const Database *db, nt_tree *tree, uint64_t *count) {

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from typing import Any, Self
 
 from ._engine import BaseEnvironment, Transaction, _Database
-from ._errors import BadValsizeError, Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
+from ._errors import Error, IncompatibleError, InvalidError, InvalidParameterError, NotFoundError
 from ._files import DATA_FILE, LMDB_FILE, choosing_file, existing_file, is_lmdb_file
 from ._statistics import Statistics
 from ._system_errors import directory_error, with_code
-from ._trees import database_names, open_compressed_main, open_named
+from ._trees import database_names, open_compressed_main, open_named, parse_name, rename_database
 from ._workers import close_when_worker_ends
 
 SHARED_SUFFIX = "-shm"
@@ -218,14 +218,10 @@ class Environment(BaseEnvironment):
         if key is None:
             db = self._find_or_create(open_compressed_main, txn, create and not self.readonly) if compressed else None
             return db or _Database(self, None)
-        if isinstance(key, str):
-            raise TypeError("a database name must be bytes-like, not str; use str.encode()")
-        name = bytes(memoryview(key))
         flags = bool(dupsort or dupfixed or integerdup), bool(integerkey), bool(integerdup)
         # Programs call this in every transaction, and _restating() would take as long as all the rest.
         try:
-            if not name or b"\0" in name:
-                raise BadValsizeError("a database name must not be empty or contain a zero byte")
+            name = parse_name(key)
             db = self._find_or_create(functools.partial(open_named, name, flags, dupfixed, compressed), txn, create)
             if db is None:
                 raise NotFoundError(f"the database {name!r} does not exist")
@@ -247,6 +243,10 @@ class Environment(BaseEnvironment):
             with self.begin(write=True) as writer:
                 db = open_in(writer, True)
         return db
+
+    def _rename(self, txn: Transaction[Any], db: _Database, tree: bytes, name: bytes) -> _Database:
+        """The extension calls this for Transaction.rename()."""
+        return rename_database(txn, db, tree, name)
 
     def dbs(self, txn: Transaction[Any] | None = None) -> list[bytes]:
         """Return the names of the named databases."""

@@ -16,6 +16,7 @@ REASONS = {
     -30794: "MDB_VERSION_MISMATCH: Database environment version mismatch",
     -30796: "MDB_CORRUPTED: Located page was wrong type",
     -30798: "MDB_NOTFOUND: No matching key/data pair found",
+    -30799: "MDB_KEYEXIST: Key/data pair already exists",
 }
 
 
@@ -83,6 +84,12 @@ class InvalidParameterError(Error):
     code = errno.EINVAL
 
 
+class KeyExistsError(Error):
+    """A database already has the name that rename() was given."""
+
+    code = -30799
+
+
 class LockError(Error):
     """Another environment is the writer or excludes this one, or the thread already has a write transaction."""
 
@@ -133,7 +140,6 @@ class BadRslotError(Error): ...
 class BadTxnError(Error): ...
 class CursorFullError(Error): ...
 class DbsFullError(Error): ...
-class KeyExistsError(Error): ...
 class MapFullError(Error): ...
 class MapResizedError(Error): ...
 class PageFullError(Error): ...

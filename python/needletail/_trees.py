@@ -3,7 +3,7 @@
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._errors import IncompatibleError, warn
+from ._errors import BadValsizeError, IncompatibleError, KeyExistsError, warn
 from ._files import LMDB_FILE
 
 # The engine's name for the main database.
@@ -27,6 +27,15 @@ FLAGS: dict[bytes, Flags] = {
     b"\0ki": (True, True, True),
 }
 MARKS = {flags: mark for mark, flags in FLAGS.items()}
+
+
+def parse_name(given: bytes) -> bytes:
+    if isinstance(given, str):
+        raise TypeError("a database name must be bytes-like, not str; use str.encode()")
+    name = bytes(memoryview(given))
+    if not name or b"\0" in name:
+        raise BadValsizeError("a database name must not be empty or contain a zero byte")
+    return name
 
 
 def database_name(tree: bytes) -> bytes:
@@ -111,3 +120,21 @@ def open_named(name: bytes, flags: Flags, dupfixed: bool, compressed: bool, txn:
         warn_unless_compressed(txn, stem + mark, f"the database {name!r}")
     dupsort, integerkey, integerdup = FLAGS[mark]
     return _Database(txn.env, stem + mark, dupsort, integerdup or (dupsort and dupfixed), integerkey, integerdup)
+
+
+def rename_database(txn: Transaction[Any], db: _Database, tree: bytes, given: bytes) -> _Database:
+    """tree stores db, which is a named database that exists."""
+    name, main, flags = parse_name(given), _Database(txn.env, None), db.flags()
+    stem = tree_stem(txn, name)
+    if stem == MAIN_TREE:
+        raise IncompatibleError("in this file the name 'default' means the main database; use another name")
+    # The library would accept the name of a database with other flags, because its tree has another mark.
+    if txn._tree_marks(stem):
+        raise KeyExistsError(f"the database {name!r} exists; drop it first")
+    renamed = stem + MARKS[flags["dupsort"], flags["integerkey"], flags["integerdup"]]
+    txn._rename_tree(db, renamed)
+    if is_listed := txn.get(database_name(tree), db=main) == DATABASE_RECORD:
+        txn.delete(database_name(tree), db=main)
+    if is_listed or txn.env._new_name == LMDB_FILE:
+        list_database(txn, name)
+    return _Database(txn.env, renamed, flags["dupsort"], flags["dupfixed"], flags["integerkey"], flags["integerdup"])

@@ -77,7 +77,7 @@ def test_every_method_raises_after_the_end(env, end, write, dupsort):
     end(txn)
     arguments = dict.fromkeys(["get", "contains", "pop", "set_key", "set_range", "delete"], (b"0001",)) | dict.fromkeys(
         ["put", "replace", "set_key_dup", "set_range_dup"], (b"a", b"1")) | {
-        "get_many": ([],), "getmulti": ([],), "putmulti": ([],), "drop": (named,)}
+        "get_many": ([],), "getmulti": ([],), "putmulti": ([],), "drop": (named,), "rename": (named, b"new")}
     for owner in (txn, cursor):
         for name in {name for name in dir(owner) if name[0] != "_"} - {"abort", "close", "env", "txn"}:
             with pytest.raises(needletail.Error, match="ended|aborted"):
