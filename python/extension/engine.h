@@ -502,6 +502,11 @@ COLD void pages_before_abort(Transaction *txn);
 void pages_hand_over(Transaction *txn);
 void pages_before_close(Environment *env);
 
+/* maintenance.c */
+
+PyObject *maintenance_shrink(Environment *env, PyObject *flag);
+PyObject *maintenance_backup(Transaction *txn, FASTCALL_PARAMETERS);
+
 /* readers.c */
 
 PyObject *readers_list(Environment *env, NO_PARAMETERS);

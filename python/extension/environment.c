@@ -141,6 +141,7 @@ static PyMethodDef methods[] = {
     NOARGS("close", environment_close, "close($self, /)\n--\n\nAbort all transactions, sync and close the file."),
     NOARGS("_describe", environment_describe, NULL),
     NOARGS("_readers", readers_list, NULL),
+    {"_shrink", (PyCFunction)maintenance_shrink, METH_O, NULL},
     {"_configure", (PyCFunction)environment_configure, METH_VARARGS, NULL},
     {0},
 };

@@ -181,10 +181,6 @@ PyObject *transaction_begin(Environment *env, PyObject *db, PyObject *parent, Py
   return issue_warning() ? Py_NewRef(object) : NULL;
 }
 
-static PyObject *check_entries(Transaction *txn, NO_PARAMETERS) {
-  return transaction_enter(txn) && succeeded(nt_txn_check_entries(txn->handle)) ? Py_NewRef(Py_None) : NULL;
-}
-
 static void close_cursors(Transaction *txn) {
   if (txn->finder) nt_cursor_close(txn->finder);
   txn->finder = NULL;
@@ -337,7 +333,7 @@ static PyMethodDef methods[] = {
     FASTCALL("_rename_tree", tree_rename_stored, NULL),
     {"_is_compressed", (PyCFunction)tree_report_compression, METH_O, NULL},
     FASTCALL("_train", tree_train, NULL),
-    NOARGS("_check_entries", check_entries, NULL),
+    FASTCALL("_backup", maintenance_backup, NULL),
     NOARGS("_tree_names", tree_names, NULL),
     NOARGS("__enter__", return_self, NULL),
     FASTCALL("__exit__", exit_method_restated, NULL),
@@ -347,6 +343,7 @@ static PyMethodDef methods[] = {
 
 static PyMemberDef members[] = {
     {"env", T_OBJECT_EX, offsetof(Transaction, env), READONLY, NULL},
+    {"_writes", T_BOOL, offsetof(Transaction, write), READONLY, NULL},
     {"__weaklistoffset__", T_PYSSIZET, offsetof(Transaction, weak_references), READONLY, NULL},
     {0},
 };

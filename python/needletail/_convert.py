@@ -10,12 +10,13 @@ from typing import Any
 
 from ._copy import Entry, append_all
 from ._engine import Transaction
+from ._environment import Environment
 from ._errors import Error, IncompatibleError, InvalidError
 from ._files import DATA_FILE, LMDB_FILE, is_lmdb_file
 from ._permissions import Permissions, directory_permissions, file_permissions
 from ._progress import Progress
 from ._sampling import draw_sample
-from ._staging import new_database, sync
+from ._staging import new_file, sync
 from ._trees import MAIN_TREE, MARKS, SEPARATE_DEFAULT, Flags, list_database, tree_stem
 
 # LMDB's maximum.
@@ -189,7 +190,8 @@ def convert(old: str, new: str, for_run: bool, compress: bool = False) -> tuple[
     with (
         open_source(old_file) as source,
         directory_made(os.path.dirname(file), directory_permissions(old) if os.path.isdir(old) else None),
-        new_database(new, name if subdir else None, 0o600, is_in_place) as target,
+        new_file(new, name if subdir else None, is_in_place) as temporary,
+        Environment(temporary, subdir=False, mode=0o600) as target,
         target.begin(write=True) as txn,
     ):
         file_permissions(old_file, os.path.dirname(file) or os.curdir).apply(target.path())

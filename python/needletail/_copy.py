@@ -1,6 +1,7 @@
-"""Copies a snapshot by appending its entries to a new database, which leaves the pages full."""
+"""Copies a transaction to a new file. The library does so for a snapshot. Other sources are appended, which leaves the pages full."""
 
 import contextlib
+import functools
 import itertools
 import os
 import shutil
@@ -9,10 +10,11 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._environment import Environment
+from ._environment import Environment, set_permissions
 from ._errors import CorruptedError
+from ._interruptible import run_interruptibly
 from ._sampling import Sample, draw_sample
-from ._staging import new_database
+from ._staging import new_file
 from ._system_errors import system_error
 from ._trees import MAIN_TREE
 
@@ -47,10 +49,11 @@ def append_all(
             return total
 
 
-def copy_entries(snapshot: Transaction[Any], target: Environment) -> None:
-    # The copy has new checksums, so it would hide an invalid leaf for good.
-    snapshot._check_entries()
-    with target.begin(write=True) as txn:
+def write_copy(snapshot: Transaction[Any], file: str) -> None:
+    if not snapshot._writes:
+        return run_interruptibly(functools.partial(snapshot._backup, file))
+    # The library copies no uncommitted changes.
+    with Environment(file, subdir=False, mode=0o600) as target, target.begin(write=True) as txn:
         # dbs() would hide the marks that record flags.
         for tree in [None, *(name for name in snapshot._tree_names() if name != MAIN_TREE)]:
             db = _Database(snapshot.env, tree)
@@ -67,8 +70,9 @@ def translating_errors(target: str) -> Iterator[None]:
 
 def copy_to_path(snapshot: Transaction[Any], path: str, name: str | None, mode: int) -> None:
     """name is that of the file if path is a directory."""
-    with translating_errors(os.path.join(path, name) if name else path), new_database(path, name, mode) as target:
-        copy_entries(snapshot, target)
+    with translating_errors(os.path.join(path, name) if name else path), new_file(path, name) as file:
+        write_copy(snapshot, file)
+        set_permissions(file, mode)
 
 
 def copy_to_descriptor(snapshot: Transaction[Any], descriptor: int) -> None:
@@ -78,8 +82,6 @@ def copy_to_descriptor(snapshot: Transaction[Any], descriptor: int) -> None:
         open(descriptor, "wb", closefd=False) as output,
         tempfile.TemporaryDirectory(prefix="needletail-copy-") as directory,
     ):
-        file = os.path.join(directory, "data")
-        with Environment(file, subdir=False) as target:
-            copy_entries(snapshot, target)
+        write_copy(snapshot, file := os.path.join(directory, "data"))
         with open(file, "rb") as source:
             shutil.copyfileobj(source, output)

@@ -282,6 +282,20 @@ class Environment(BaseEnvironment):
         with self._restating("mdb_env_copyfd3"), self._snapshot(txn) as snapshot:
             copy_to_descriptor(snapshot, operator.index(fd))
 
+    def shrink(self) -> int:
+        """Truncate the file to its live data plus an eighth, while others read and write. Return the number of bytes freed.
+
+        Raises LockError if a read transaction or a view still needs the end of the file, or if writers need the space.
+        """
+        from ._interruptible import run_interruptibly
+
+        # The library would wait for the current writer where no signal can end the wait, and even for this thread itself.
+        with self.begin(write=True) as turn:
+            before = self._describe()["file_bytes"]
+            turn.abort()
+        run_interruptibly(self._shrink)
+        return max(0, before - self._describe()["file_bytes"])
+
     def stat(self, *, pages: bool = False) -> dict[str, int]:
         """Return Transaction.stat() of the main database."""
         with self.begin() as txn:

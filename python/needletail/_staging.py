@@ -6,13 +6,12 @@ import os
 import tempfile
 from collections.abc import Iterator
 
-from ._environment import Environment
 from ._files import choosing_file, is_lmdb_file
 
 
 @contextlib.contextmanager
-def new_database(path: str, name: str | None, mode: int, beside_lmdb: bool = False) -> Iterator[Environment]:
-    """Yield an empty environment, which becomes path/name, or path without a name, unless the block raises.
+def new_file(path: str, name: str | None, beside_lmdb: bool = False) -> Iterator[str]:
+    """Yield a path in a private directory. The file there becomes path/name, or path without a name, unless the block raises.
 
     An existing file is never replaced. The directory must have no database, except for LMDB's if beside_lmdb is set.
     """
@@ -21,8 +20,7 @@ def new_database(path: str, name: str | None, mode: int, beside_lmdb: bool = Fal
     # A directory of its own also collects the -shm file.
     with tempfile.TemporaryDirectory(prefix="needletail-partial-", dir=directory) as staging:
         temporary = os.path.join(staging, "data")
-        with Environment(temporary, subdir=False, mode=mode) as env:
-            yield env
+        yield temporary
         sync(temporary)
         with claiming(path, name, beside_lmdb):
             move(temporary, file)

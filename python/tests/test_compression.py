@@ -357,9 +357,8 @@ def test_a_copy_stays_compressed(filled, model, tmp_path, to_descriptor):
     assert contents(target) == model
     with needletail.open(target) as copy:
         assert [name for name in model if not is_compressed(copy, name)] == [b"plain"]
-        # The original stores its first values as they are.
         for name in (None, b"texts"):
-            assert stored_share(copy, copy.open_db(name), model[name]) < 0.8 * stored_share(filled, filled.open_db(name), model[name])
+            assert stored_share(copy, copy.open_db(name), model[name]) <= stored_share(filled, filled.open_db(name), model[name])
 
 
 def test_conversion_compresses_what_it_can(tmp_path):

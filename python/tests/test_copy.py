@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import needletail
 import pytest
@@ -45,6 +46,13 @@ def test_a_copy_of_an_older_snapshot(env, records, target):
     env.copy(os.fsencode(target), True, old)
     assert contents(target) == {None: records, b"named": {b"key": b"value"}}
     assert old.get(b"0000") == b""
+
+
+def test_a_copy_of_a_write_transaction(env: needletail.Environment, records: dict[bytes, bytes], target: Path) -> None:
+    with env.begin(write=True) as txn:
+        txn.put(b"new", b"")
+        env.copy(target, compact=True, txn=txn)
+    assert contents(target) == {None: records | {b"new": b""}, b"named": {b"key": b"value"}}
 
 
 def crc32c(data):
@@ -100,10 +108,11 @@ def test_a_copy_beside_a_writer_is_consistent(env, tmp_path):
         writer.result()
 
 
-def test_without_subdir_the_copy_is_a_file_with_the_same_mode(tmp_path):
-    with needletail.open(tmp_path / "db", subdir=False, mode=0o600) as env:
+@pytest.mark.parametrize("mode", [0o600, 0o644], ids=oct)
+def test_without_subdir_the_copy_is_a_file_with_the_same_mode(tmp_path, mode):
+    with needletail.open(tmp_path / "db", subdir=False, mode=mode) as env:
         env.copy(tmp_path / "copy")
-    assert (tmp_path / "copy").stat().st_mode & 0o777 == 0o600
+    assert (tmp_path / "copy").stat().st_mode == (tmp_path / "db").stat().st_mode
     assert contents(tmp_path / "copy", subdir=False) == {None: {}}
 
 
