@@ -93,7 +93,7 @@ static void a_renamed_tree_keeps_its_entries(void) {
   OK(nt_close(db));
 }
 
-static void a_shrink_waits_for_no_reader(void) {
+static void a_shrink_fails_while_a_reader_needs_the_space(void) {
   nt_db *db = open_db("db");
   fill(db, 20000);
   long full = file_size("db");
@@ -126,7 +126,6 @@ static void a_backup_has_the_snapshot_or_leaves_no_file(void) {
   fill(db, 10000);
   store(db, "key", "old");
   nt_txn *txn = begin(db, 0), *writer = begin(db, NT_WRITE);
-  GIVES(NT_INVALID, nt_backup(writer, "copy", NULL, NULL));
   OK(nt_put(writer, NULL, text("key"), text("new"), 0));
   OK(nt_commit(writer));
   int calls = 1;
@@ -151,4 +150,5 @@ static void a_backup_has_the_snapshot_or_leaves_no_file(void) {
 }
 
 const test file_tests[] = {TEST(a_range_deletion_checks_its_arguments), TEST(a_renamed_tree_keeps_its_entries),
-                           TEST(a_shrink_waits_for_no_reader), TEST(a_backup_has_the_snapshot_or_leaves_no_file), {0}};
+                           TEST(a_shrink_fails_while_a_reader_needs_the_space),
+                           TEST(a_backup_has_the_snapshot_or_leaves_no_file), {0}};

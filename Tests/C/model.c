@@ -269,9 +269,11 @@ static void compare_with_model(void (*edit)(view *), int rounds) {
       close_view(&reader, below(2));
     }
     /* The next rounds compare the shrunk file or its copy with the model. */
-    txn = begin(db, 0);
-    if (opens % 2) OK(nt_backup(txn, "copy", NULL, NULL));
-    nt_abort(txn);
+    open_view(&writer, db, opens == 1 ? 0 : NT_WRITE, &committed);
+    if (opens == 3) edit(&writer);
+    if (opens % 2) OK(nt_backup(writer.txn, "copy", NULL, NULL));
+    committed = writer.model;
+    close_view(&writer, 0);
     OK(nt_shrink(db, NULL, NULL));
     OK(nt_close(db));
     if (opens % 2) CHECK(rename("copy", "db") == 0);

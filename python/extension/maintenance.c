@@ -50,10 +50,10 @@ PyObject *maintenance_backup(Transaction *txn, FASTCALL_PARAMETERS) {
   OWNED path = NULL;
   if (!PyUnicode_FSConverter(argument[0], &path) || !parse_cancelled(argument[1], &cancelled) || !transaction_enter(txn))
     return NULL;
-  if (txn->write) return raise_error("InvalidParameterError", "the library copies only read transactions");
   const char *file = PyBytes_AsString(path);
   /* transaction_suspend would keep the GIL for a waiter's sake, and so stop all threads until the end. */
   txn->busy = true;
+  if (txn->write) pthread_mutex_lock(&txn->env->process.writer_call);
   PyThreadState *thread = PyEval_SaveThread();
   int code = nt_backup(txn->handle, file, should_stop, &(Stop){txn->env, &cancelled});
   transaction_resume(txn, thread);

@@ -1,4 +1,4 @@
-"""Copies a transaction to a new file. The library does so for a snapshot. Other sources are appended, which leaves the pages full."""
+"""Copies a transaction to a new file, or appends sorted entries from another source, which leaves the pages full."""
 
 import contextlib
 import functools
@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ._engine import Transaction, _Database
-from ._environment import Environment, set_permissions
+from ._environment import set_permissions
 from ._errors import CorruptedError
 from ._interruptible import run_interruptibly
-from ._sampling import Sample, draw_sample
+from ._sampling import Sample
 from ._staging import new_file
 from ._system_errors import system_error
 from ._trees import MAIN_TREE
@@ -50,14 +50,11 @@ def append_all(
 
 
 def write_copy(snapshot: Transaction[Any], file: str) -> None:
-    if not snapshot._writes:
-        return run_interruptibly(functools.partial(snapshot._backup, file))
-    # The library copies no uncommitted changes.
-    with Environment(file, subdir=False, mode=0o600) as target, target.begin(write=True) as txn:
-        # dbs() would hide the marks that record flags.
-        for tree in [None, *(name for name in snapshot._tree_names() if name != MAIN_TREE)]:
-            db = _Database(snapshot.env, tree)
-            append_all(txn, tree, snapshot.cursor(db), draw_sample(snapshot, db) if snapshot._is_compressed(db) else None)
+    # A write transaction belongs to its thread.
+    if snapshot._writes:
+        snapshot._backup(file, bytearray(1))
+    else:
+        run_interruptibly(functools.partial(snapshot._backup, file))
 
 
 @contextlib.contextmanager

@@ -84,17 +84,19 @@ package final class NewDatabase {
       let code = errno
       if !isDone { throw .io(operation: "\(operation) \(path)", errno: code, offset: 0) }
     }
-    let descriptor = Glibc.open(temporary, O_RDONLY | O_CLOEXEC)
+    let descriptor = open(temporary, O_RDONLY | O_CLOEXEC)
     try check(descriptor >= 0, "open")
     defer { close(descriptor) }
     try check(fsync(descriptor) == 0, "sync")
-    if link(temporary, path) == 0 {
+    if link(temporary.systemBytes, path.systemBytes) == 0 {
       unlink(temporary)
     } else {
       // FAT, SMB and many FUSE file systems have no hard links. There, only the next check protects another file.
       try check([EPERM, ENOTSUP, ENOSYS].contains(errno), "create")
       var status = stat()
-      guard lstat(path, &status) != 0 else { throw .io(operation: "create \(path)", errno: EEXIST, offset: 0) }
+      guard lstat(path.systemBytes, &status) != 0 else {
+        throw .io(operation: "create \(path)", errno: EEXIST, offset: 0)
+      }
       try check(rename(temporary, path) == 0, "create")
     }
     try syncDirectory(of: path)
@@ -108,9 +110,23 @@ extension Database {
     // The copy has new checksums, so it would hide an invalid leaf for good.
     var snapshot = snapshot
     snapshot.checkEntries()
-    let new = try NewDatabase(path, pageSize: pageSize, trees: snapshot.treeNames)
-    for number in snapshot.treeNames.indices {
-      let tree = snapshot.tree(TreeID(UInt8(number)))
+    return try copy(snapshot.treeNames, words: snapshot.words, to: path, goesOn) { snapshot.tree($0) }
+  }
+
+  /// The same for the state of the open write transaction, with its uncommitted changes.
+  package func copy(_: OpenWrite, to path: String, while goesOn: () -> Bool) throws(DatabaseError) -> Bool {
+    try copy(batch.catalog.names, words: batch.words.indices.map(batch.word), to: path, goesOn) {
+      (tree) throws(DatabaseError) in try batch.view(tree)
+    }
+  }
+
+  private func copy(
+    _ names: [String], words: [UInt64], to path: String, _ goesOn: () -> Bool,
+    view: (TreeID) throws(DatabaseError) -> TreeView
+  ) throws(DatabaseError) -> Bool {
+    let new = try NewDatabase(path, pageSize: pageSize, trees: names)
+    for number in names.indices {
+      let tree = try view(TreeID(UInt8(number)))
       var cursor = tree.cursor()
       var isOnEntry = try cursor.first()
       while isOnEntry {
@@ -122,7 +138,7 @@ extension Database {
         isOnEntry = try cursor.next()
       }
     }
-    try new.finish(words: snapshot.words)
+    try new.finish(words: words)
     return true
   }
 }

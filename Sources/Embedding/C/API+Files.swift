@@ -16,7 +16,8 @@ import Synchronization
     handle.pointee.writes.add(1, ordering: .relaxed)
     defer { handle.pointee.writes.subtract(1, ordering: .releasing) }
     let report = try engine { () throws(DatabaseError) in
-      try handle.pointee.database.shrink { (stop?(context) ?? 0) == 0 }
+      // Busy readers always have some short transaction open.
+      try handle.pointee.database.shrink(readers_ms: 200) { (stop?(context) ?? 0) == 0 }
     }
     switch report.outcome {
     case .shrunk, .compact: return NT_OK
@@ -37,10 +38,12 @@ import Synchronization
     let transaction = try TransactionPointer(checking: txn)
     guard let path else { throw .null }
     try transaction.checkHasTrees()
-    guard let snapshot = transaction.pointee.snapshot else { throw .invalid("nt_backup needs a read transaction") }
-    let source = transaction.pointee.owner.pointee.database
-    let isDone = try engine { () throws(DatabaseError) in
-      try source.copy(snapshot, to: String(systemPath: path)) { (stop?(context) ?? 0) == 0 }
+    let (source, target) = (transaction.pointee.owner.pointee.database, String(systemPath: path))
+    func goesOn() -> Bool { (stop?(context) ?? 0) == 0 }
+    let isDone = try engine { () throws(DatabaseError) -> Bool in
+      if let write = transaction.pointee.write { return try source.copy(write, to: target, while: goesOn) }
+      guard let snapshot = transaction.pointee.snapshot else { throw .closed }
+      return try source.copy(snapshot, to: target, while: goesOn)
     }
     guard isDone else { throw .stopped }
     return NT_OK

@@ -1,9 +1,9 @@
-// Reading files and standard input, whole or line by line, as bytes.
+// Reading files and standard input, whole, in chunks or as records.
 
 import Glibc
-import NeedletailMessages
+import NeedletailDumps
 
-/// A line reader. It owns its buffer, and closes the descriptor unless that is standard input.
+/// Closes its descriptor unless that is standard input.
 final class InputFile {
   /// No server accepts a larger request.
   static let requestBytesMax = 60 << 20
@@ -17,13 +17,9 @@ final class InputFile {
   let size: Int64?
   /// The number of bytes read so far.
   private(set) var position: Int64 = 0
-  /// The number of lines returned so far.
-  private(set) var lineCount = 0
 
   private let descriptor: Int32
-  private var buffer = OutBuffer()
-  private var consumed = 0
-  private var isAtEnd = false
+  private var isUTF16 = false
 
   /// `-` is standard input.
   init(_ path: [UInt8]) throws(Failure) {
@@ -40,89 +36,50 @@ final class InputFile {
     size = isRegular ? Int64(information.st_size) : nil
   }
 
-  deinit {
-    buffer.free()
-    if descriptor != STDIN_FILENO { close(descriptor) }
+  deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
+
+  /// Returns the next chunk, which is empty at the end.
+  func read() throws(DumpError) -> [UInt8] {
+    let chunk = try readChunk(of: descriptor, name: "it")
+    if position == 0 { isUTF16 = chunk.starts(with: [0xFF, 0xFE]) || chunk.starts(with: [0xFE, 0xFF]) }
+    position += Int64(chunk.count)
+    if isUTF16 { throw DumpError("UTF-16") }
+    return chunk
   }
 
-  /// Returns the next line without its newline, or nil at the end. The line is valid until the next call. The last line
-  /// needs no newline, and a leading UTF-8 byte-order mark is skipped.
-  func nextLine() throws(Failure) -> UnsafeRawBufferPointer? {
-    guard var line = try nextWholeLine() else { return nil }
-    if lineCount == 0 {
-      if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) {
-        throw .input("\(name) is UTF-16: save it as UTF-8")
-      }
-      if line.starts(with: [0xEF, 0xBB, 0xBF]) { line = UnsafeRawBufferPointer(rebasing: line.dropFirst(3)) }
-    }
-    lineCount += 1
-    return line
-  }
-
-  /// Returns the next line that is not blank.
-  func nextNonblankLine() throws(Failure) -> UnsafeRawBufferPointer? {
-    while let line = try nextLine() {
-      if !line.allSatisfy(TxnScript.isSpace) { return line }
-    }
-    return nil
-  }
-
-  /// An error in the line that was returned last.
-  func failure(_ why: String) -> Failure { .message("\(name), line \(lineCount): \(why)") }
-
-  private func nextWholeLine() throws(Failure) -> UnsafeRawBufferPointer? {
-    var searched = 0
-    while true {
-      let rest = UnsafeRawBufferPointer(rebasing: buffer.bytes.dropFirst(consumed))
-      if let start = rest.baseAddress, rest.count > searched,
-        let newline = memchr(start + searched, Int32(UInt8(ascii: "\n")), rest.count - searched)
-      {
-        let length = UnsafeRawPointer(newline) - start
-        consumed += length + 1
-        return UnsafeRawBufferPointer(start: start, count: length)
-      }
-      if isAtEnd {
-        consumed = buffer.count
-        return rest.isEmpty ? nil : rest
-      }
-      guard rest.count <= InputFile.longestLine else {
-        throw .message("\(name): a line is longer than \(InputFile.longestLine) bytes")
-      }
-      searched = rest.count
-      try fill()
-    }
-  }
-
-  private func fill() throws(Failure) {
-    buffer.removeFirst(consumed)
-    consumed = 0
-    let room = max(1 << 18, buffer.count)
-    let read = try InputFile.read(descriptor, buffer.reserve(room), room, name)
-    buffer.advance(read)
-    position += Int64(read)
-    isAtEnd = read == 0
-  }
-
-  private static func read(
-    _ descriptor: Int32, _ target: UnsafeMutableRawPointer, _ room: Int, _ name: String
-  ) throws(Failure) -> Int {
-    while true {
-      let count = Glibc.read(descriptor, target, room)
-      if count >= 0 { return count }
-      if errno != EINTR { throw .message("can't read \(name): \(String(cString: strerror(errno)))") }
+  /// Runs a reader of this file, and adds the file's name to its error.
+  func reading<Value>(_ body: () throws(DumpError) -> Value) throws(Failure) -> Value {
+    do { return try body() } catch {
+      if isUTF16 { throw .input("\(name) is UTF-16: save it as UTF-8") }
+      throw .message("\(name)\(error.description.hasPrefix("line ") ? "," : ":") \(error)")
     }
   }
 
   /// Reads a descriptor until end of file, or throws once it exceeds the largest request.
   static func readAll(_ descriptor: Int32) throws(Failure) -> [UInt8] {
-    var buffer = OutBuffer()
-    defer { buffer.free() }
-    while true {
-      guard buffer.count <= requestBytesMax else { throw tooLarge }
-      let room = 1 << 16
-      let count = try read(descriptor, buffer.reserve(room), room, "standard input")
-      if count == 0 { return [UInt8](buffer.bytes) }
-      buffer.advance(count)
+    var all: [UInt8] = []
+    while all.count <= requestBytesMax {
+      let chunk: [UInt8]
+      do { chunk = try readChunk(of: descriptor, name: "standard input") } catch { throw .message("\(error)") }
+      if chunk.isEmpty { return all }
+      all += chunk
     }
+    throw tooLarge
   }
+}
+
+/// The key-value pairs of an input file.
+struct InputRecords {
+  let file: InputFile
+  let reader: RecordReader
+
+  init(_ file: InputFile) {
+    (self.file, reader) = (file, RecordReader(lineMax: InputFile.longestLine, read: file.read))
+  }
+
+  /// Moves to the next record. Returns false at the end.
+  func next() throws(Failure) -> Bool { try file.reading(reader.nextRecord) }
+
+  /// An error in the current record.
+  func failure(_ why: String) -> Failure { .message("\(file.name), line \(reader.keyLine): \(why)") }
 }

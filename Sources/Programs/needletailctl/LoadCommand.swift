@@ -14,6 +14,7 @@ extension Command {
     words: ["load"], usage: "FILE|-", summary: "Imports key-value pairs from a file of JSON lines",
     details: """
       Each line is {"key": "...", "value": "..."}, or {"key64": "...", "value64": "..."} with base64.
+      The input can also be a dump of one database, from 'needletail db export' or mdb_dump.
       Blank lines are not counted. The last line of standard output is 'loaded N': the first N lines are stored.
       It is also printed after a failure. To resume, run 'load FILE --skip N'.
 
@@ -105,7 +106,8 @@ final class Loader {
   private(set) var stored: UInt64 = 0
   var progress = Progress()
 
-  private let file: InputFile
+  private let records: InputRecords
+  private var file: InputFile { records.file }
   private let connect: () throws(Failure) -> ClientConnection
   private var connection: ClientConnection
   private let window: Int
@@ -124,7 +126,7 @@ final class Loader {
   init(
     _ file: InputFile, window: Int, timeout: Duration, connect: @escaping () throws(Failure) -> ClientConnection
   ) throws(Failure) {
-    self.file = file
+    records = InputRecords(file)
     self.connect = connect
     connection = try connect()
     self.window = window
@@ -133,8 +135,10 @@ final class Loader {
 
   /// Skips the first `count` lines, which are already stored.
   func skip(_ count: UInt64) throws(Failure) {
+    records.reader.isSkipping = true
+    defer { records.reader.isSkipping = false }
     while lineNumber < count {
-      guard try file.nextNonblankLine() != nil else {
+      guard try records.next() else {
         throw .message("\(file.name) has only \(lineNumber) lines, but --skip is \(count)")
       }
       lineNumber += 1
@@ -144,11 +148,10 @@ final class Loader {
   }
 
   func load() throws(Failure) {
-    var reader = PairLineReader()
     var inputFailure: Failure?
     do {
-      while let line = try file.nextNonblankLine() {
-        try submit(line, &reader)
+      while try records.next() {
+        try records.reader.withEntry { (key, value) throws(Failure) in try submit(key, value) }
         try receiveResponses(downTo: window - 1)
         progress.update(stored, file)
       }
@@ -161,20 +164,19 @@ final class Loader {
     if let inputFailure { throw inputFailure }
   }
 
-  private func submit(_ line: UnsafeRawBufferPointer, _ reader: inout PairLineReader) throws(Failure) {
-    do { try reader.read(line) } catch { throw file.failure("\(error)") }
-    try waitForEarlierPut(of: reader.key)
+  private func submit(_ key: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) throws(Failure) {
+    try waitForEarlierPut(of: key)
     if connection.isDraining { try reconnect() }
     var request = PutRequestView()
-    request.key = reader.key
-    request.value = reader.value
+    request.key = key
+    request.value = value
     if let error = connection.endpoint.limits.error(sending: request.encodedSize) {
-      throw file.failure(error.message)
+      throw records.failure(error.message)
     }
-    var put = Put(line: lineNumber, place: file.lineCount, bytes: line.count)
+    var put = Put(line: lineNumber, place: records.reader.keyLine, bytes: key.count + value.count)
     if connection.isTranslated { put.request = request.encoded() }
     linesInFlight[connection.submit(.put, request)] = put
-    bytesInFlight += line.count
+    bytesInFlight += put.bytes
     lineNumber += 1
   }
 

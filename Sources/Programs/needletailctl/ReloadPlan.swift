@@ -31,14 +31,15 @@ final class ReloadPlan {
     self.prefix = prefix
     (puts, deletions) = (try TemporaryRows.makeFile(), try TemporaryRows.makeFile())
     let sorter = RowSorter(try TemporaryRows.makeFile())
-    var reader = PairLineReader()
-    while let line = try file.nextNonblankLine() {
-      do { try reader.read(line) } catch { throw file.failure("\(error)") }
-      guard !reader.key.isEmpty else { throw file.failure("the key is empty") }
-      guard reader.key.starts(with: prefix) else {
-        throw file.failure("key \(quotedKey(reader.key)) does not begin with the prefix \(quotedKey(prefix))")
+    let records = InputRecords(file)
+    while try records.next() {
+      try records.reader.withEntry { (key, value) throws(Failure) in
+        guard !key.isEmpty else { throw records.failure("the key is empty") }
+        guard key.starts(with: prefix) else {
+          throw records.failure("key \(quotedKey(key)) does not begin with the prefix \(quotedKey(prefix))")
+        }
+        do throws(SnapshotError) { try sorter.add(key: key, value: value) } catch { throw TemporaryRows.failure(error) }
       }
-      do { try sorter.add(key: reader.key, value: reader.value) } catch { throw TemporaryRows.failure(error) }
       progress.update(sorter.count, file)
     }
     do { input = try sorter.sorted() } catch { throw TemporaryRows.failure(error) }

@@ -13,6 +13,9 @@ package final class RecordReader {
   /// Known from the first section on.
   package private(set) var isJSON = false
 
+  /// Counts JSON lines as records without parsing them, so that a caller can skip a bad one.
+  package var isSkipping = false
+
   private let input: Input
   private var lines: LineReader
   private var pair: PairLineReader
@@ -110,6 +113,7 @@ package final class RecordReader {
       }
       guard let text = try lines.next(checkStart: rejectArray) else { return false }
       if text.allSatisfy(Self.isBlank) { continue }
+      if isSkipping { return true }
       do { try pair.read(text) } catch {
         try rejectArray(text)
         let forms = #"{"key": "…", "value": "…"}"# + (hasEntry ? "" : ", or the VERSION=3 of a dump")
