@@ -228,7 +228,7 @@ test-fuzzers: deps-basic build-tests ## Compile the fuzz targets, and run each o
 # The previous release takes minutes to build, and only these tests run it.
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter replica test_start safety test_mixed_versions test_old_directories test_store_format test_conversion test_conversion_python test_shared_files test_locks test_read_leases test_wal_owner,$(SCRIPTS)),build-released),build-released)
 test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_shared_files test_local_reads test_large_writes test_bench_own_work,$(SCRIPTS)),lib),lib)
-test-end-to-end: $(if $(SCRIPTS),$(if $(filter safety test_conversion_python test_unsynced_python test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
+test-end-to-end: $(if $(SCRIPTS),$(if $(filter manual safety test_conversion_python test_unsynced_python test_local_reads,$(SCRIPTS)),build-test-lib),build-test-lib)
 test-end-to-end: deps-test build build-tests ## Run the end-to-end tests with pytest (SCRIPTS="names": only those tests; JOBS=n: workers)
 	$(BUILD_RELEASE) --product swift-client-bench
 	$(END_TO_END) -m 'not soak$(if $(MARKS), and $(MARKS))' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \

@@ -40,6 +40,7 @@ EXPECTED_OUTPUT = {
     # The line of `alarm disarm` shows that the alarm was raised.
     "docs/operate/troubleshooting.md": ("alarm:NOSPACE \nOK\n1\n", 1),
     "docs/operate/tuning.md": ("etcd_server_quota_backend_bytes 51539607552\n", 1),
+    "docs/start/lookup-service.md": ("added 1, changed 1, deleted 1\n", 1),
     "docs/start/migrating-from-etcd.md": ("greeting\nhello\n", 2),
 }
 # Flags of other programs that the manual mentions.
@@ -196,6 +197,7 @@ def run_page(report, binaries, folder, page):
         commands = commands.replace("needletail-bench engine", "needletail-bench engine --thin 100 --reps 1")
     variables = {name: value for name, value in environment().items() if not name.startswith("ETCDCTL_")} | {
         "PATH": binaries + os.pathsep + os.environ["PATH"],
+        "PYTHONPATH": os.environ.get("NEEDLETAIL_SITE") or os.path.join(ROOT, ".build-test/python/site"),
         "MANUAL_ROOT": ROOT,
         "MANUAL_PORT": str(port),
         # For commands that rely on the default port.
