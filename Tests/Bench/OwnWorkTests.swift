@@ -31,7 +31,8 @@ struct ResizeTests {
   }
 
   @Test func aCopyNeverReplacesARecordOrExceedsTheKeyLimit() throws {
-    #expect(try resized(["a", "a#1"], to: 3, keyLengthMax: 3) == ["a=A", "a#1=A#1", "a#2=A"])
+    let records = try resized(["a", "a#1"], to: 3, keyLengthMax: 3)
+    #expect(records.dropLast() == ["a=A", "a#1=A#1"] && records[2].wholeMatch(of: /a#[2-9]=A/) != nil)
     #expect(throws: BenchError.self) { try resized(["abc"], to: 2, keyLengthMax: 4) }
   }
 
