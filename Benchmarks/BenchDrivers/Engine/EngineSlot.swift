@@ -1,4 +1,5 @@
 // An engine's store and its directory, behind a protocol that hides the engine's type.
+import CNeedletail
 import Foundation
 
 /// An engine's directory and loaded store. The engine's type is erased here; the timed loops behind it are generic.
@@ -173,6 +174,8 @@ final class Slot<Store: Engine>: EngineSlot {
     if !evicts { try readAll() }
     close()
     syncFiles(below: folder, evicts: evicts)
+    // Otherwise the engine would reuse freed heap memory, which does not count towards a memory limit.
+    if evicts { nt_trim_memory() }
     isEvicted = evicts
     let result = try body()
     try reopen(adding: extra)
