@@ -167,3 +167,9 @@ def test_missing_temporary_directory(launcher: Launcher, tmp_path: Path) -> None
     done = run("env", f"TMPDIR={tmp_path}/missing", launcher.programs / "needletailctl", f"--endpoints={launcher.node().url}",
                "load", "--replace", "a", __file__)
     assert done.returncode == 1 and "no such file or directory; set TMPDIR" in done.stderr
+
+
+def test_load_stores_no_value_that_was_cut_off_in_a_dump(store: Store) -> None:
+    done = store.ctl.attempt("load", "-", stdin="VERSION=3\nformat=print\nHEADER=END\n cut/a\n rack 4\n cut/b\n rack")
+    assert (done.returncode, done.stdout) == (1, "loaded 1\n")
+    assert store.pairs("cut/") == {b"cut/a": b"rack 4"}

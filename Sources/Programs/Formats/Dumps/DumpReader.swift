@@ -99,6 +99,8 @@ package struct DumpReader {
     keyLine = line
     guard !key.isEmpty else { throw failure("the key is empty") }
     value = try valueLine()
+    // DATA=END must follow. Without it the value may be cut off, and a caller without a transaction must not store it.
+    guard try peek() != nil else { throw truncated }
     return true
   }
 
