@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -31,6 +32,27 @@ def test_records_are_sampled_or_repeated(bench: Bench) -> None:
     run = bench.measure(f"{ENGINE} --data-file data --n 50,200,700 --tests get,full")
     assert {(row["n"], row.get("source_records")) for row in run.rows} == {(50, 200), (200, None), (700, 200)}
     assert {row["label"] for row in run.rows} == {"backend", "compressed", "lmdb", "rocksdb"}
+    assert re.match(r"The fastest for get is \w+ with 50 records \(.*\), \w+ with 200 \(.*\) and \w+ with 700 ", run.text.splitlines()[-1])
+
+
+def test_answer_states_the_absent_keys_at_each_size(bench: Bench) -> None:
+    (bench.directory / "log").write_text("".join(f"user/{number}\n" for number in range(200)))
+    run = bench.measure(f"{ENGINE} --engines backend --data-file data --n 50,200 --requests log")
+    assert run.text.endswith("; 0 % to 75 % of the requested keys are absent.\n")
+
+
+@pytest.mark.usefixtures("cgroups")
+def test_server_that_exceeds_its_memory_misses_the_goal(bench: Bench) -> None:
+    command = "server --servers needletail --tests get --n 50 --loads 1x1 --reps 1 --seconds 0.2 --rates 1k --within p50=5s --memory"
+    text = bench.call(bench.with_options(f"{command} 1MiB,256MiB"))
+    assert re.search(r"needletail 1 MiB +. +missed +out of memory", text)
+    assert text.splitlines()[-1].startswith("256 MiB is the least memory with which needletail meets the goal")
+    assert "killed for exceeding its memory limit" in bench.measure(f"{command} 1MiB", status=1).text
+
+
+@pytest.mark.usefixtures("cgroups")
+def test_records_that_are_too_few_for_any_share_of_memory_are_rejected(bench: Bench) -> None:
+    assert "to repeat them" in bench.call("matrix real-data --data-file data --dir .", status=1)
 
 
 def test_count_of_a_matrix_does_not_apply_to_a_data_file(bench: Bench) -> None:

@@ -79,6 +79,8 @@ package final class ServerCluster: MeasuredServer {
   package var flagWarnings: [String] { members[0].flagWarnings }
   package var logTail: String { processes.map(\.logTail).joined(separator: "\n") }
 
+  package var isOutOfMemory: Bool { processes.contains(where: \.isOutOfMemory) }
+
   package var configuration: String {
     let behind = replicas.isEmpty ? "" : ", behind " + counted("\(replicas.count)", "replica")
     guard members.count > 1 else { return name.configuration + behind }

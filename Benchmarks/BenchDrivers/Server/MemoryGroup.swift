@@ -1,6 +1,14 @@
 // A cgroup with a memory limit, which also bounds the page cache of its processes.
 import Foundation
 
+/// A server did not start within its memory limit.
+package struct OutOfMemory: Error, CustomStringConvertible {
+  package let label: String
+  package var description: String { "\(label) was killed for exceeding its memory limit" }
+
+  package init(label: String) { self.label = label }
+}
+
 package final class MemoryGroup {
   private static let root = "/sys/fs/cgroup"
   private static let isVersion2 = FileManager.default.fileExists(atPath: root + "/cgroup.controllers")
@@ -32,6 +40,13 @@ package final class MemoryGroup {
   deinit {
     Interrupt.cancel(interrupt)
     Self.remove(path)
+  }
+
+  /// Whether the kernel has killed a process for exceeding the limit.
+  var hasKilled: Bool {
+    let events = try? String(
+      contentsOfFile: path + (Self.isVersion2 ? "/memory.events" : "/memory.oom_control"), encoding: .utf8)
+    return events?.contains(/oom_kill [1-9]/) == true
   }
 
   /// Runs the command that follows inside the group.

@@ -20,6 +20,8 @@ package protocol MeasuredServer: AnyObject {
   var footprint: Footprint? { get }
   /// The end of the server's log, if there is one.
   var logTail: String { get }
+  /// Whether the kernel has killed one of its processes for exceeding the memory limit.
+  var isOutOfMemory: Bool { get }
   /// Limits the requests to a target. Nil for a server that the benchmark started.
   var gate: TargetGate? { get }
   func perform(_ event: ServerEvent.Kind) throws
@@ -59,6 +61,7 @@ package final class RunningServer: MeasuredServer, @unchecked Sendable {
   package func upstreamCPUTime() -> UInt64? { nil }
   package var footprint: Footprint? { nil }
   package var logTail: String { "" }
+  package var isOutOfMemory: Bool { false }
   package func perform(_ event: ServerEvent.Kind) throws { throw BenchError("events are not supported on a target") }
   package func recover() {}
   package func restart(evicts: Bool) throws -> UInt64 { throw BenchError("a target is never restarted") }

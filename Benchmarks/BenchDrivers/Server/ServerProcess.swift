@@ -127,12 +127,14 @@ package final class ServerProcess {
   static func reservePorts(_ count: Int) throws -> [UInt16] { try (0..<count).map { _ in try reservePort() } }
 
   var isRunning: Bool { process.isRunning }
+  var isOutOfMemory: Bool { memory?.hasKilled == true }
 
   func waitUntilReady() throws {
     // A new replica first copies all records.
     let seconds: UInt64 = isReplica ? 600 : 60
     let deadline = nanoseconds() + seconds * 1_000_000_000
     while nanoseconds() < deadline {
+      if !process.isRunning, isOutOfMemory { throw OutOfMemory(label: label) }
       guard process.isRunning else { throw BenchError("\(label) exited during startup:\n\(logTail)") }
       if isReady { return }
       usleep(1_000)

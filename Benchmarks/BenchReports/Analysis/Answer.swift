@@ -1,11 +1,17 @@
 // The one sentence that ends a run and opens its report. The results show which question was asked: a goal, a change
-// against an older binary, shares of memory, or else the main ranking. It claims no more than the tables do.
+// against an older binary, shares of memory, sizes of a data file, or else the main ranking. It claims no more than the
+// tables do.
 import BenchDrivers
 
 extension Analysis {
   package var answer: String {
-    let clauses = goalAnswer ?? againstAnswer ?? shareAnswer ?? first.map(rankingAnswer) ?? unrankedAnswer
-    return (clauses + (results.isUnfinished ? ["the run did not finish"] : [])).joined(separator: "; ").sanitized + "."
+    let clauses = goalAnswer ?? againstAnswer ?? shareAnswer ?? sizeAnswer ?? first.map(rankingAnswer) ?? unrankedAnswer
+    // A miss costs less than a hit, so many of them change what the figures mean.
+    let absent = absentShare(results.lines).flatMap {
+      $0.most >= 0.1 ? ["\($0.text) of the requested keys are absent"] : nil
+    }
+    let caveats = (absent ?? []) + (results.isUnfinished ? ["the run did not finish"] : [])
+    return (clauses + caveats).joined(separator: "; ").sanitized + "."
   }
 
   /// `at 2,000 reads/s` or `for get`
@@ -29,23 +35,41 @@ extension Analysis {
     let sweeps = memorySweeps.filter(\.isByShare)
     guard let sweep = sweeps.first(where: { $0.load["test"] == "get" }) ?? sweeps.first else { return nil }
     let steps = sweep.steps.indices.reversed().compactMap { step in
-      sweep.ranking(at: step).flatMap { ranking in
-        ranking.places.first.map { (share: sweep.stepNames[step], ranking: ranking, best: $0) }
-      }
+      sweep.ranking(at: step).map { (name: sweep.stepNames[step], ranking: $0) }
     }
-    if steps.isEmpty { return nil }
-    let (isAlone, hasFew) = (sweep.lines.count == 1, steps.allSatisfy { $0.ranking.repetitions < 3 })
+    return answer(steps, place(of: sweep.load)) { "memory for \($0) of the data" }
+  }
+
+  /// `The fastest for get is a with 2,000 records (2 M/s) and a with 20,000 (1 M/s)`. Nil unless a data file was resized.
+  private var sizeAnswer: [String]? {
+    guard let main = first, main.load["data"] == "file",
+      results.lines.contains(where: { $0.fields["source_records"] != nil })
+    else { return nil }
+    let sizes: Set = ["n", "key_bytes", "value_bytes", "inputs"]
+    let alike = rankings.filter { $0.figure == main.figure && $0.load.without(sizes) == main.load.without(sizes) }
+    guard alike.count > 1, main.figure == .rate else { return nil }
+    let steps = alike.map { (name: grouped($0.load["n"]), ranking: $0) }
+    return answer(steps, "for " + main.load["test"]) { "\($0) records" }
+  }
+
+  /// Names the best result at each step. `spelledOut` completes the first step's name.
+  private func answer(_ all: [(name: String, ranking: Ranking)], _ place: String, spelledOut: (String) -> String)
+    -> [String]?
+  {
+    let steps = all.compactMap { name, ranking in ranking.places.first.map { (name: name, ranking: ranking, best: $0) }
+    }
+    guard let first = steps.first else { return nil }
+    let isAlone = Set(steps.flatMap(\.ranking.places).map(\.label)).count == 1
+    let (figure, hasFew) = (first.ranking.figure, steps.allSatisfy { $0.ranking.repetitions < 3 })
     let parts = steps.enumerated().map { i, step in
-      let memory = i == 0 ? "with memory for \(step.share) of the data" : "with \(step.share)"
-      let value = sweep.figure.text(step.best.series.value)
-      if isAlone { return "\(value) \(memory)" }
+      let (condition, value) = (i == 0 ? spelledOut(step.name) : step.name, figure.text(step.best.series.value))
+      if isAlone { return "\(value) with \(condition)" }
       let doubt = hasFew || step.ranking.winner != nil ? "" : ", no significant lead"
-      return "\(step.best.label) \(memory) (\(value)\(doubt))"
+      return "\(step.best.label) with \(condition) (\(value)\(doubt))"
     }
-    let all = listed(parts, limit: 8)
-    if isAlone { return ["The \(sweep.figure.menuName) of \(sweep.lines[0].name) \(place(of: sweep.load)) is \(all)"] }
-    return ["The fastest \(place(of: sweep.load)) is \(all)"]
-      + (hasFew ? ["there are too few repetitions for a verdict"] : [])
+    let text = listed(parts, limit: 8)
+    if isAlone { return ["The \(figure.menuName) of \(first.best.label) \(place) is \(text)"] }
+    return ["The fastest \(place) is \(text)"] + (hasFew ? ["there are too few repetitions for a verdict"] : [])
   }
 
   private func rankingAnswer(_ ranking: Ranking) -> [String] {

@@ -100,6 +100,8 @@ struct ConfigurationResults {
 
   var isClientBound: Bool { lines.contains { $0.fields.flag("client_bound") == true } }
 
+  var isOutOfMemory: Bool { lines.contains { $0.fields.flag("out_of_memory") == true } }
+
   private func sum(_ field: String) -> Double { lines.reduce(0) { $0 + max(0, $1.fields.number(field) ?? 0) } }
 
   var errors: Double { sum("errors") }
@@ -119,7 +121,8 @@ struct ConfigurationResults {
 
   /// Caveats about the results, such as `client-bound` or `3 errors`.
   var caveats: [String] {
-    (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
+    if isOutOfMemory { return ["out of memory"] }
+    return (isClientBound ? ["client-bound"] : []) + (errors > 0 ? [counted(JSONLine.figure(errors), "error")] : [])
       + (misses > 0 ? [grouped(JSONLine.figure(misses)) + " misses"] : []) + loadCaveats + networkCaveats
       + sizeCaveats
   }

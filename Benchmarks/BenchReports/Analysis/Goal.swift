@@ -108,7 +108,9 @@ extension Analysis {
   var goalAnswer: [String]? {
     guard let limit = goals.first?.limit else { return nil }
     let goals = goals.filter { $0.limit.description == limit.description }
-    let scope = goals.count == 1 ? place(of: goals[0].load) : "under all \(goals.count) loads"
+    let scope =
+      goals.count == 1
+      ? place(of: goals[0].load) : goals.count == 2 ? "under both loads" : "under all \(goals.count) loads"
     var isNamed = false
     func goal() -> String {
       defer { isNamed = true }

@@ -45,18 +45,26 @@ private func requestPhrases(_ results: [ConfigurationResults]) -> [String] {
   let replays = results.flatMap(\.lines).filter { $0.replaysRequests && $0.fields["operation"] == nil }
   let files = Dictionary(grouping: replays) { $0.fields.text("requests_hash") }
   return files.values.map { lines in
-    // The floor finds every key.
-    func sum(_ field: String) -> Double {
-      lines.filter { $0.program != "floor" }.reduce(0) { $0 + ($1.fields.number(field) ?? 0) }
-    }
-    let (fields, absent) = (lines[0].fields, sum("misses") / sum("requests"))
-    let share = absent > 0 && absent < 0.005 ? "under 1 %" : percent(absent)
+    let fields = lines[0].fields
     // With several files, the names of the loads have only the hash.
     let hash = files.count > 1 ? " (\(Load(fields).phrase("requests_hash")))" : ""
     let source = fields["requests_file"] == nil ? "from standard input" : "in the file " + fields.text("requests_file")
     return "gets of the \(counted(fields.text("request_keys"), "key")) \(source)"
-      + hash + (absent.isFinite ? ", \(share) absent" : "")
+      + hash + (absentShare(lines).map { ", \($0.text) absent" } ?? "")
   }.sorted()
+}
+
+/// The share of the requested keys that have no record, such as `50 %`. A sample of the records lacks more of them, so it
+/// can be a range. Nil if no requests were replayed.
+func absentShare(_ lines: [ResultLine]) -> (most: Double, text: String)? {
+  let replays = lines.filter { $0.replaysRequests && $0.fields["operation"] == nil }
+  let shares = Dictionary(grouping: replays) { $0.fields.text("n") }.values.map { lines in
+    func sum(_ field: String) -> Double { lines.reduce(0) { $0 + ($1.fields.number(field) ?? 0) } }
+    return sum("misses") / sum("requests")
+  }.filter(\.isFinite)
+  guard let least = shares.min(), let most = shares.max() else { return nil }
+  let texts = [least, most].map { $0 > 0 && $0 < 0.005 ? "under 1 %" : percent($0) }
+  return (most, texts.distinct.joined(separator: " to "))
 }
 
 extension ResultLine {

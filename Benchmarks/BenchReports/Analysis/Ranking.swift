@@ -69,7 +69,9 @@ package struct Ranking {
     var missing = limits.absent(loadResults).map { Missing(label: $0, why: limits.text(loadResults.load, $0)) }
     let fewestMisses = loadResults.participants.map(\.missShare).min() ?? 0
     for participant in loadResults.participants {
-      if participant.missShare > fewestMisses + 0.05 {
+      if participant.isOutOfMemory {
+        missing.append(Missing(label: participant.label, why: "out of memory"))
+      } else if participant.missShare > fewestMisses + 0.05 {
         // A miss is less work than a hit.
         missing.append(Missing(label: participant.label, why: "\(percent(participant.missShare)) misses"))
       } else if participant.fellBehind {

@@ -150,6 +150,7 @@ struct EngineCommand: ParsableCommand {
     if hasDefaultEngines, against == nil, memory != nil || list(cache ?? "").contains("cold") {
       all.append(try Setup("lmdb-nordahead", .lmdb, ["MDB_NORDAHEAD"]))
     }
+    guard against == nil else { return all }
     // The first configuration is the baseline.
     return all.filter { $0.label == "lmdb" } + all.filter { $0.label != "lmdb" }
   }

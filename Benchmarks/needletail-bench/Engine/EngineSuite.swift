@@ -34,7 +34,8 @@ final class EngineSuite {
   func close() { for store in stores { store.slot.close() } }
 
   private func announceLoad(_ store: Store) {
-    session.output.progress("\(store.setup.label): \(readable(Double(n))) records to load   (\(session.pace.text))")
+    session.output.progress(
+      "\(store.setup.label.sanitized): \(readable(Double(n))) records to load   (\(session.pace.text))")
   }
 
   /// Loads the stores that the test `load` has not.

@@ -64,23 +64,28 @@ struct EngineMatrix: Suite {
     }
     // The plan cannot know the number of records in a file.
     session.pace.expect(seconds(dataset, n: Record.count) - seconds(dataset, n: dataset.count))
+    let reads = try measurableReads(of: dataset, session)
     let suite = try EngineSuite(engines, session, matrix.repetitions, details: dataset.details(among: matrix.datasets))
     defer { suite.close() }
     let (loads, overwrites) = (writes.filter { $0.store != .loaded }, writes.filter { $0.store == .loaded })
     try session.run(
-      loads.map(suite.step) + measurableReads(of: dataset, session).map(suite.step) + overwrites.map(suite.step))
+      loads.map(suite.step) + reads.map(suite.step) + overwrites.map(suite.step))
   }
 
-  private func measurableReads(of dataset: Dataset, _ session: Session) -> [EngineRead] {
+  private func measurableReads(of dataset: Dataset, _ session: Session) throws -> [EngineRead] {
     let all = reads(of: dataset)
     let small = all.compactMap(\.memoryShare).filter { $0.bytes < MemoryShare.bytesMin }
     guard let least = small.map(\.value).min() else { return all }
     let needed = Double(Record.count) * Double(MemoryShare.bytesMin) / least / Double(Record.totalBytes)
+    let cause =
+      "the records have only \(readable(bytes: Record.totalBytes)), and a memory limit must be at least "
+      + readable(bytes: MemoryShare.bytesMin)
+    let remedy = "add --n \(Int(needed * 1.1 / 1_000) + 1)k to repeat them"
+    let kept = all.filter { !($0.memoryShare.map(small.contains) ?? false) }
+    guard !kept.isEmpty else { throw BenchError("\(cause): \(remedy)") }
     session.output.progress(
-      "warning: the records have only \(readable(bytes: Record.totalBytes)), and a memory limit must be at least "
-        + "\(readable(bytes: MemoryShare.bytesMin)). Skipped: \(small.map(\.summary).distinct.joined(separator: "; ")). "
-        + "To measure these too, add --n \(Int(needed * 1.1 / 1_000) + 1)k")
-    return all.filter { !($0.memoryShare.map(small.contains) ?? false) }
+      "warning: \(cause); \(remedy). Skipped: \(small.map(\.summary).distinct.joined(separator: "; "))")
+    return kept
   }
 }
 

@@ -117,27 +117,30 @@ struct ServerMatrix: Suite {
     let targets =
       dataset.source == .existing ? [] : try running.map { try TargetRecords(on: $0, prefix: dataset.keyPrefix) }
     for server in running { session.output.progress("\(server.label) is an external target: its CPU time is unknown") }
-    let started = try start(session)
+    let started = try start(suite)
     defer { for server in started { server.stop() } }
     for server in started { for line in server.flagWarnings { session.output.progress("\(server.label): \(line)") } }
     suite.servers = started + (targets.isEmpty ? running : targets.map(\.server))
     try suite.visit(targets[...]) {
       for server in started where !server.sharesMembers {
-        try suite.load(server)
-        try suite.replicate(server)
+        try suite.withinMemory(server.label) {
+          try suite.load(server)
+          try suite.replicate(server)
+        }
       }
-      if session.header != nil { try probe(suite.servers, suite.driver, session) }
+      if session.header != nil { try probe(suite) }
       try session.run(loads(dataset).map(suite.step))
     }
   }
 
-  private func start(_ session: Session) throws -> [ServerCluster] {
+  private func start(_ suite: ServerSuite) throws -> [ServerCluster] {
     // On shared members, the inserts of the second configuration would only overwrite those of the first.
     let mayShare = !matrix.workloads.contains { $0.mix?.inserts == true }
     var started: [ServerCluster] = []
-    for one in serversUnderTest where !one.setup.server.isTarget {
+    for (number, one) in serversUnderTest.filter({ !$0.setup.server.isTarget }).enumerated() {
       let shared = mayShare ? started.lazy.compactMap { ServerCluster(one, sharing: $0) }.first : nil
-      started.append(try shared ?? ServerCluster(one, started.count, session))
+      let server = try suite.withinMemory(one.setup.label) { try shared ?? ServerCluster(one, number, suite.session) }
+      if let server { started.append(server) }
     }
     return started
   }
@@ -150,13 +153,14 @@ struct ServerMatrix: Suite {
   }
 
   /// The header line records the probes, so that a resumed run chooses the same rates.
-  private mutating func probe(_ servers: [any MeasuredServer], _ driver: ServerDriver, _ session: Session) throws {
-    let before = seconds
+  private mutating func probe(_ suite: ServerSuite) throws {
+    let (session, before) = (suite.session, seconds)
     var found: [String: [String: Double]] = [:]
     for workload in needsProbes ? matrix.workloads : [] {
-      for server in servers {
+      for server in suite.servers {
         let load = AutoRates.probe(workload)
-        let rate = try driver.measure(server, load, seed: 0).result.rate.rounded()
+        let measurement = try suite.withinMemory(server.label) { try suite.driver.measure(server, load, seed: 0) }
+        guard let rate = measurement?.result.rate.rounded() else { continue }
         session.pace.finish(load.expected, took: load.expected)
         session.output.progress(
           padded(session.pace.text, 10)

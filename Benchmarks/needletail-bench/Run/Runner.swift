@@ -88,7 +88,7 @@ final class Runner {
     guard let measured = best.fields else { return }
     pending = (
       trial.fields.result(measured, repetition: repetition, tries: tries),
-      padded(pace.text, 10) + heading + padded(trial.label + " ", -16) + best.text
+      padded(pace.text, 10) + heading + padded(trial.label.sanitized + " ", -16) + best.text
         + (tries > 1 ? "   (least disturbed of \(tries))" : "")
     )
   }

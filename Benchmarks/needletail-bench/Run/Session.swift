@@ -94,7 +94,8 @@ final class Session {
     output.progress("the requests file has \(counted("\(requests.count)", "key"))\(absent)")
     if requests.absent == requests.count, Record.isKnown {
       output.progress(
-        "warning: every get will miss; each line of \(path) must be one key, without quotes or other fields")
+        "warning: every get will miss; each line of \(path) must be exactly one key, without quotes, other fields or extra spaces"
+      )
     }
     if requests.skipped > 0 {
       output.progress(

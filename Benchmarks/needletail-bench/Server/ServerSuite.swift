@@ -16,12 +16,28 @@ final class ServerSuite {
   private var limited: [String: Int] = [:]
   /// The number of attempts so far, by the server's label.
   private var attempts: [String: Int] = [:]
+  /// The labels of the servers that have exceeded their memory limits.
+  private var outOfMemory: Set<String> = []
   var output: Output { session.output }
   var pace: RunEstimate { session.pace }
 
   init(_ setups: [Setup<ServerName>], _ session: Session, asked: Metric?) {
     (self.setups, self.session, percentiles) = (setups, session, [.p50, .p99, asked].compactMap { $0 })
     driver = ServerDriver(records: Record.count, monitor: session.monitor)
+  }
+
+  /// Returns nil if the server exceeds its memory limit, or has done so earlier. That answers whether the limit suffices,
+  /// so it ends the run only if no server is left.
+  func withinMemory<Outcome>(_ label: String, _ body: () throws -> Outcome) throws -> Outcome? {
+    guard !outOfMemory.contains(label) else { return nil }
+    let outcome = Result { try body() }
+    var wasKilled = servers.contains { $0.label == label && $0.isOutOfMemory }
+    if case .failure(is OutOfMemory) = outcome { wasKilled = true }
+    guard wasKilled else { return try outcome.get() }
+    outOfMemory.insert(label)
+    guard outOfMemory.count < setups.count else { throw BenchError("\(OutOfMemory(label: label)): raise 'memory'") }
+    output.progress("warning: \(OutOfMemory(label: label))")
+    return nil
   }
 
   /// Puts every record once.
@@ -71,15 +87,26 @@ final class ServerSuite {
         label: setup.label, fields: try fields(load, setup), seconds: load.expected,
         // Events and inserts change the work of later measurements.
         isRepeatable: load.events.isEmpty && load.workload.mix?.inserts != true,
-        isPossible: { self.admits(load, self.server(setup)) },
+        isPossible: { self.outOfMemory.contains(setup.label) || self.admits(load, self.server(setup)) },
         attempt: { [self] repetition in
-          if let limit = load.latencyLimit { return try search(load, limit, server(setup), repetition) }
-          let seed = seed(setup, repetition)
-          return attempt(
-            try driver.measure(server(setup), load, seed: seed, repetition: repetition), load, server(setup))
+          try withinMemory(setup.label) { try measure(load, server(setup), repetition) } ?? Self.outOfMemoryAttempt
         })
     }
     return Step(title: load.name, repetitions: load.repetitions, trials: trials)
+  }
+
+  private func measure(_ load: ServerLoad, _ server: any MeasuredServer, _ repetition: Int) throws -> Trial.Attempt {
+    if let limit = load.latencyLimit { return try search(load, limit, server, repetition) }
+    let seed = seed(server.setup, repetition)
+    return attempt(try driver.measure(server, load, seed: seed, repetition: repetition), load, server)
+  }
+
+  private static var outOfMemoryAttempt: Trial.Attempt {
+    var line = JSONLine()
+    line.add("requests", 0)
+    line.add("errors", 1)
+    line.add("out_of_memory", true)
+    return Trial.Attempt(fields: line, text: "out of memory")
   }
 
   /// Under a memory limit, each attempt requests other keys. It would otherwise find those of an earlier one cached.
