@@ -106,7 +106,7 @@ def test_integer_keys(store: File, size: int, flags: str) -> None:
     output(store.load(lines(reversed(pairs)), "--tree=ids"))
     assert "line 2: database 'ids' has an integer key of 2 bytes" in error(store.load(lines([pairs[0], (b"12", numbers[0])]), "--tree=ids"))
     assert records(store.export("--json").stdout) == pairs
-    assert records(store.export("--json", "--hex", "--prefix=01").stdout) == [pairs[1], pairs[3]]
+    assert "has integer keys, which have no prefixes" in error(store.export("--json", "--prefix=1"))
     for words in (["1234"], ["--hex", numbers[4].hex()]):
         assert records(output(get(store, "--json", *words))) == [pairs[4]]
     assert is_missing(get(store, "2")) and is_missing(get(store, str(2**32 + 1)))

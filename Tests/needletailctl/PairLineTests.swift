@@ -69,7 +69,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
   @Test func aJSONLineParseErrorNamesTheColumn() {
     #expect(throws: PairLineError(why: "expected a string", column: 21)) { try read(#"{"key":"a","value": 1}"#) }
     #expect(throws: PairLineError(why: "unknown member \"x\"", column: 2)) { try read(#"{"x":"a"}"#) }
-    #expect(throws: PairLineError(why: "line is not UTF-8", column: 1)) {
+    #expect(throws: PairLineError(why: "line is not UTF-8", column: 9)) {
       try read(Array(#"{"key":""#.utf8) + [0xFF] + Array(#"","value":""}"#.utf8))
     }
   }

@@ -14,7 +14,8 @@ extension nt_bytes {
 
   func asSeekKey() throws(Failure) -> UnsafeRawBufferPointer { try checked("key", 0, Int(NT_KEY_MAX)) }
 
-  func asName() throws(Failure) -> UnsafeRawBufferPointer { try checked("tree name", 1, Int(NT_KEY_MAX)) }
+  /// The engine checks the length of a name.
+  func asName() throws(Failure) -> UnsafeRawBufferPointer { try checked("tree name", 0, Int(NT_KEY_MAX)) }
 
   func asValue() throws(Failure) -> UnsafeRawBufferPointer { try checked("value", 0, Int(NT_VALUE_MAX)) }
 

@@ -35,9 +35,7 @@ package struct PairLineReader: ~Copyable {
   package var value: UnsafeRawBufferPointer { valueBytes.bytes }
 
   package mutating func read(_ line: UnsafeRawBufferPointer) throws(PairLineError) {
-    guard Self.isUTF8(line) else {
-      throw PairLineError(why: "line is not UTF-8", column: 1)
-    }
+    if let offset = Self.firstInvalidByte(line) { throw PairLineError(why: "line is not UTF-8", column: offset + 1) }
     var cursor = Cursor(line: line, isLenient: isLenient)
     var (key, value) = (Encoding?.none, Encoding?.none)
     guard !cursor.take(UInt8(ascii: "[")) else {
@@ -84,13 +82,15 @@ package struct PairLineReader: ~Copyable {
     }
   }
 
-  /// A `String` would copy the bytes.
-  private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool {
+  private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool { firstInvalidByte(bytes) == nil }
+
+  /// Nil for UTF-8. A `String` would copy the bytes.
+  private static func firstInvalidByte(_ bytes: UnsafeRawBufferPointer) -> Int? {
     let text = bytes.assumingMemoryBound(to: UInt8.self)
     do {
       _ = try UTF8Span(validating: text.span)
-      return true
-    } catch { return false }
+      return nil
+    } catch { return error.byteOffsets.lowerBound }
   }
 }
 

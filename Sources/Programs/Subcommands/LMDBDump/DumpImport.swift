@@ -60,7 +60,7 @@ struct DumpImport {
         throw reader.line == 0 ? DumpError("\(error)") : DumpError(line: reader.line, "\(error)")
       }
       guard sections > 0 else {
-        throw DumpError("the input is empty; if the LMDB environment has no named databases, run mdb_dump without -a")
+        throw DumpError("the input is empty; if it is from mdb_dump -a, which omits the unnamed database, omit -a")
       }
       if !reader.isJSON, hasUnnamed || hadUnnamed { try deleteDatabaseRecords(update) }
       if let loss = losses.first, !acceptsLoss {

@@ -12,15 +12,12 @@ enum KeySelection {
 
   static let all = prefix([])
 
-  /// Contains the selected entries, and no others unless it is for a prefix of integers.
   fileprivate func range(in kind: DatabaseKind) -> StoredRange {
     switch self {
     case .key(let key):
       let stored = kind.encode((key, [])).key
       return kind.hasDuplicates ? Self.range(ofPrefix: stored) : (stored, stored + [0])
     case .prefix(let prefix):
-      // An integer's first bytes are its least significant, so such keys are not adjacent.
-      if kind.hasIntegerKeys { return ([], nil) }
       return Self.range(ofPrefix: kind.hasDuplicates ? Duplicates.escape(prefix) : prefix)
     }
   }
@@ -83,6 +80,10 @@ struct UserTree {
     in snapshot: borrowing some NamedTrees & ~Copyable & ~Escapable, _ keys: KeySelection, databases: Set<[UInt8]>,
     _ visit: (_ key: RawSpan, _ value: RawSpan) throws -> Void
   ) throws {
+    if case .prefix(let prefix) = keys, !prefix.isEmpty, kind.hasIntegerKeys {
+      throw DumpError(
+        "tree '\(name)' has integer keys, which have no prefixes: omit --prefix, or select another with --tree")
+    }
     var previous: DatabaseKind.Entry?
     try snapshot.forEach(inTreeNamed: tree, in: keys.range(in: kind)) { storedKey, storedValue in
       if isServers {
@@ -104,7 +105,6 @@ struct UserTree {
         throw DumpError("tree '\(name)' has \(fault.reason): export the others with --tree")
       }
       previous = (key, value)
-      if case .prefix(let prefix) = keys, !key.starts(with: prefix) { return }
       try visit(key.span.bytes, value.span.bytes)
     }
   }
