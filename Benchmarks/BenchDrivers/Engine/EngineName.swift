@@ -23,10 +23,11 @@ extension Setup<EngineName> {
   }
 
   /// Nil unless the benchmark sizes RocksDB's block cache for a limit. The page cache holds the same blocks compressed,
-  /// and so saves more reads. The block cache gets most of the memory that the files leave, and at least a sixteenth.
+  /// and so saves more reads. The block cache gets half of the memory that the files leave, and at least a sixteenth. More
+  /// would displace the files, because the heap grows beyond the cache's size.
   package func blockCacheBytes(within limit: Int?, fileBytes: Int) -> Int? {
     guard base == .rocksdb, let limit, !words.contains(where: { $0.contains("block_cache") }) else { return nil }
-    return max(limit / 16, (limit - fileBytes) / 3 * 2)
+    return max(limit / 16, (limit - fileBytes) / 2)
   }
 
   /// The store for the current records. Each dataset has its own directory, so that a kept store is not reused for another.
