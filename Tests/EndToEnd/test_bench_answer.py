@@ -15,7 +15,7 @@ def engine(name: str, label: str, size: float, rates: dict[float, float]) -> lis
     """A store of `size` bytes per byte of data, with a rate of gets for each share of memory."""
     shared = {"suite": "engine", "engine": name, "label": label, "n": 100_000, "threads": 1, "data": "file", "data_bytes": DATA_BYTES,
               "conditions": {"timing": "every read"}}
-    lines = [{"test": "load", "ops_per_s": 1e5, "file_bytes": size * DATA_BYTES}]
+    lines = [{"test": "load", "ops_per_s": 1e5, "file_bytes": size * DATA_BYTES, "used_bytes": 0.8 * size * DATA_BYTES}]
     lines += [{"test": test, "memory_share": share, "memory": share * DATA_BYTES, "ops_per_s": factor * rate}
               for test, factor in (("get", 1), ("scan100", 10)) for share, rate in rates.items()]
     return [shared | line | {"rep": rep, "ops_per_s": line["ops_per_s"] * (0.98 + rep / 100)} for line in lines for rep in (1, 2, 3)]
@@ -46,7 +46,7 @@ def test_text_has_engines_by_shares_of_memory(bench: Bench) -> None:
     text = bench.report(shares())
     assert "(2 M/s), rocksdb with 1/2 (400 k/s) and Needletail with 1/4 (10 k/s, no significant lead)." in text.splitlines()[2]
     assert re.search(r"configuration +1/4 +1/2 +all\n +Needletail +10 k/s +20 k/s +\* 2 M/s\n", text)
-    assert re.search(r"for 64 MiB of data\n.*\n +rocksdb +32 MiB +0.50\n +Needletail +80 MiB +1.25\n", text)
+    assert re.search(r"for 64 MiB of data\n.*\n +rocksdb +32 MiB +0.50 +0.40\n +Needletail +80 MiB +1.25 +1.00\n", text)
     assert r"| Needletail | 10 k/s | 20 k/s | \* 2 M/s |" in bench.report(shares(), "--format markdown")
 
 
@@ -68,7 +68,7 @@ def test_page_draws_each_test_against_memory(page: Page) -> None:  # noqa: F811
     page.open(shares())
     assert page.texts("#memory h3") == ["get, throughput", "scan100, throughput"]
     assert len(page.texts("#memory path.line")) == 4 and {"1/4", "1/2", "all", "1 M/s"} <= set(page.texts("#memory svg text"))
-    assert page.texts("#memory td") == ["32 MiB", "0.50", "80 MiB", "1.25"]
+    assert page.texts("#memory td") == ["32 MiB", "0.50", "0.40", "80 MiB", "1.25", "1.00"]
     assert page.texts("#lead")[0].startswith("The fastest for get is Needletail") and "backend" not in page.browser.run("document.body.innerText")
 
 
