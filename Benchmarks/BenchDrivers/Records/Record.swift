@@ -137,7 +137,7 @@ package enum Record {
       throw BenchError("record \(id): a value of \(value.count) bytes instead of \(valueLength(of: id))")
     }
     guard value.count >= 8, !checksOnlyLength else { return }
-    func isRight(_ index: Int) -> Bool {
+    @inline(__always) func isRight(_ index: Int) -> Bool {
       let stored = values?[Int(id)].value.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self)
       return value.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self) == stored
         ?? word(index, of: id).littleEndian

@@ -60,6 +60,17 @@ final class Channel {
     }
   }
 
+  /// Exchanges each buffer that is empty for a spare one. A thread that does so before and after it serves a connection
+  /// uses the same memory for all of them, which therefore stays in the CPU's cache.
+  @inline(__always) func exchangeEmptyBuffers(with spare: inout (input: OutBuffer, output: OutBuffer)) {
+    if parsed == input.count {
+      input.removeAll()
+      parsed = 0
+      swap(&input, &spare.input)
+    }
+    if output.isEmpty { swap(&output, &spare.output) }
+  }
+
   // MARK: Sending
 
   var hasUnsent: Bool { !output.isEmpty || !encryptedOutput.isEmpty }

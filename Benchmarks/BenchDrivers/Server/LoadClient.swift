@@ -2,6 +2,7 @@
 // the same time share one send. Every response is checked.
 import CNeedletail
 import Glibc
+import NeedletailBytes
 
 final class LoadClient<Wire: ServerWire> {
   struct Slot {
@@ -50,6 +51,7 @@ final class LoadClient<Wire: ServerWire> {
   @exclusivity(unchecked) var now: UInt64 = 0
   private let access: ServerAccess
   @exclusivity(unchecked) private var links: [Link] = []
+  @exclusivity(unchecked) private var spare = (input: OutBuffer(), output: OutBuffer())
   private let poll: Int32
   /// epoll_pwait2 needs Linux 5.11, and older container runtimes deny it.
   private var hasPreciseWait = true
@@ -74,6 +76,8 @@ final class LoadClient<Wire: ServerWire> {
   deinit {
     close(poll)
     events.deallocate()
+    spare.input.free()
+    spare.output.free()
   }
 
   var connectionCount: Int { links.count }
@@ -125,12 +129,14 @@ final class LoadClient<Wire: ServerWire> {
     if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
     for i in 0..<max(0, Int(ready)) {
       let number = Int(events[i].data.u64)
+      links[number].connection.channel.exchangeEmptyBuffers(with: &spare)
       do { try receive(number, done) } catch is ConnectionError where toleratesErrors {
         for slot in try reconnect(number) {
           if let next = done(number, slot, false) { issue(next, number, slot: slot.index, at: now) }
         }
       }
       try flush(number)
+      links[number].connection.channel.exchangeEmptyBuffers(with: &spare)
     }
     return ready != 0
   }

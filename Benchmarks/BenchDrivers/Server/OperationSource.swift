@@ -1,7 +1,7 @@
 // Generates one client thread's operations. They depend only on the seed, so every server gets the same ones.
 //
-// Finding a key in a table takes two cache misses in a row, which cost more than a server's get. Operations are therefore
-// drawn ahead, and their records are prefetched in two steps while they wait.
+// Finding a key in a table takes two cache misses in a row, which cost more than a server's get. Operations are
+// therefore drawn ahead, and their records are prefetched in two steps while they wait.
 
 struct OperationSource {
   private static let batch = 16
@@ -16,8 +16,8 @@ struct OperationSource {
   private let isMix: Bool
   private var requests: Requests.Cursor?
   private var rng: Rng
-  /// A ring of the next operations, which starts at `position`.
-  private var ahead: InlineArray<64, ServerOperation>
+  /// Two batches of the next operations, as a ring that starts at `position`.
+  private var ahead: InlineArray<32, ServerOperation>
   private var position = 0
 
   init(_ test: ServerTest, records: UInt64, seed: UInt64) {
@@ -58,12 +58,13 @@ struct OperationSource {
     return operation
   }
 
-  /// Replaces the batch that has just been used. Prefetches in a row overlap even if they miss the TLB.
+  /// Replaces the batch that has just been used. Prefetches in a row overlap even if they miss the TLB. The bytes are
+  /// prefetched only for the very next batch, because the system calls between two batches would evict them.
   private mutating func refill() {
-    let (used, following) = ((position + ahead.count - Self.batch) % ahead.count, (position + Self.batch) % ahead.count)
+    let used = (position + Self.batch) % ahead.count
+    for i in position..<position + Self.batch { Record.prefetchBytes(of: ahead[i].id) }
     for i in used..<used + Self.batch { ahead[i] = draw() }
     for i in used..<used + Self.batch { Record.prefetchEntry(of: ahead[i].id) }
-    for i in following..<following + Self.batch { Record.prefetchBytes(of: ahead[i].id) }
   }
 
   @inline(__always)

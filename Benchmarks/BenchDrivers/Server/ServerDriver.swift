@@ -132,7 +132,7 @@ package final class ServerDriver {
     -> ServerMeasurement
   {
     let resources = server.monitorResources()
-    let before = Usage(server: try server.cpuTime())
+    let before = Usage.start(server: try server.cpuTime())
     let upstream = try server.upstreamCPUTime()
     _ = server.takeNetwork()
     var (measurement, pauses) = try monitor?.watch { try body(resources) } ?? (body(resources), nil)

@@ -93,7 +93,30 @@ package struct ServerOperation {
   // MARK: Response
 
   /// Throws if the Protobuf response does not have the records that were loaded.
+  @inline(__always)
   package func check(message: UnsafeRawBufferPointer) throws {
+    guard test == .get, id < Record.count, let value = Self.lastValue(of: message, length: Record.valueLength(of: id))
+    else { return try checkFields(of: message) }
+    try Record.check(value, id: id)
+  }
+
+  /// The value of a RangeResponse that ends with one of this length and a `count` of 1, as the usual response to a get
+  /// does. Parsing the fields before it would take a quarter of the client's time outside the kernel.
+  @inline(__always)
+  private static func lastValue(of message: UnsafeRawBufferPointer, length: Int) -> UnsafeRawBufferPointer? {
+    let end = message.count - 2
+    var at = end - RequestWriter.size(ofField: length)
+    guard at >= 0, message[end] == 4 << 3, message[end + 1] == 1, message[at] == 5 << 3 | 2 else { return nil }
+    var rest = length
+    repeat {
+      at += 1
+      guard message[at] == UInt8(rest & 127) | (rest >= 128 ? 128 : 0) else { return nil }
+      rest >>= 7
+    } while rest > 0
+    return UnsafeRawBufferPointer(rebasing: message[(end - length)..<end])
+  }
+
+  private func checkFields(of message: UnsafeRawBufferPointer) throws {
     switch test {
     case .put, .remove: break
     case .get: try Record.check(try rangedValue(of: message), id: id)

@@ -75,6 +75,13 @@ package struct Usage {
     wholeMachine = CPUTime.wholeMachine()
   }
 
+  /// The totals at the start of a period. Reading the machine's takes milliseconds, which are not the client's work.
+  package static func start(server: UInt64?) -> Usage {
+    var usage = Usage(server: server)
+    (usage.time, usage.client) = (nanoseconds(), CPUTime.own())
+    return usage
+  }
+
   package func since(_ before: Usage) -> Usage {
     var used = self
     used.time -= before.time
