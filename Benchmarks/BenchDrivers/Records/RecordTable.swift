@@ -32,7 +32,7 @@ package final class RecordTable {
   /// The first `count` entries are in use. An `Array` would double, and abort if it could not.
   @exclusivity(unchecked) private var index = UnsafeMutableBufferPointer<Entry>(start: nil, count: 0)
   @exclusivity(unchecked) private(set) var count = 0
-  private var chunks: [UnsafeMutableRawPointer] = []
+  private var chunks: [(start: UnsafeMutableRawPointer, bytes: Int)] = []
   /// The free part of the current chunk.
   private var unused = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
@@ -46,7 +46,7 @@ package final class RecordTable {
 
   deinit {
     free(index.baseAddress)
-    for chunk in chunks { free(chunk) }
+    for chunk in chunks { munmap(chunk.start, chunk.bytes) }
   }
 
   package func add(_ key: [UInt8], _ value: [UInt8] = []) throws {
@@ -91,10 +91,13 @@ package final class RecordTable {
     return unused.baseAddress.unsafelyUnwrapped
   }
 
+  /// The kernel aligns a mapping to huge pages. `malloc` would put a header before it, or waste address space.
   private func addChunk(_ bytes: Int) throws -> UnsafeMutableRawPointer {
-    let chunk = try FreeMemory.allocate(bytes, for: "the next of them")
+    try FreeMemory.require(bytes, for: "the next of them")
+    guard let chunk = mmap(nil, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), chunk != MAP_FAILED
+    else { throw BenchError.noMemory("cannot allocate \(readable(bytes: bytes)) for the next of them") }
     Self.useHugePages(chunk, bytes)
-    chunks.append(chunk)
+    chunks.append((chunk, bytes))
     return chunk
   }
 
