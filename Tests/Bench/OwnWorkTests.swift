@@ -1,4 +1,4 @@
-// Resized data files, requests files, and the operations that a client draws ahead.
+// Resized data files, requests files, and the operations of a client.
 import Foundation
 import Testing
 
@@ -66,6 +66,25 @@ extension ColdReadTests {
     let read = try requests(String(repeating: "x", count: 100_000) + "\n" + lines, keyLengthMax: 511)
     #expect(ids(read, 20_000) == Array(0..<20_000) && read.skipped == 1)
     #expect(throws: BenchError.self) { try requests("\n\r\n") }
+  }
+}
+
+extension ColdReadTests {
+  /// With a lease after the value, the check has to parse the whole response.
+  @Test(arguments: [[], protobuf(6, number: 7)]) func aGetWithAWrongValueFails(lease: [UInt8]) throws {
+    func check(_ value: [UInt8]) throws {
+      let response = protobuf(2, protobuf(1, "key") + protobuf(5, value) + lease) + protobuf(4, number: 1)
+      try response.withUnsafeBytes { try ServerOperation(test: .get, id: 3).check(message: $0) }
+    }
+    let value = [UInt8](unsafeUninitializedCapacity: 256) { buffer, count in
+      if let start = buffer.baseAddress { count = Record.writeValue(id: 3, to: start) }
+    }
+    try check(value)
+    for wrong in [
+      [~value[0]] + value.dropFirst(), value.dropLast() + [~value[255]], Array(value.dropLast()), [0] + value, [],
+    ] {
+      #expect(throws: BenchError.self) { try check(wrong) }
+    }
   }
 }
 

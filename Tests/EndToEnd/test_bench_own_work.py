@@ -46,7 +46,8 @@ def test_server_that_exceeds_its_memory_misses_the_goal(bench: Bench) -> None:
     command = "server --servers needletail --tests get --n 50 --loads 1x1 --reps 1 --seconds 0.2 --rates 1k --within p50=5s --memory"
     text = bench.call(bench.with_options(f"{command} 1MiB,256MiB"))
     assert re.search(r"needletail 1 MiB +. +missed +out of memory", text)
-    assert text.splitlines()[-1].startswith("256 MiB is the least memory with which needletail meets the goal")
+    rows = [json.loads(line) for line in bench.out.read_text().splitlines()[1:]]
+    assert {(row["label"], row["requests"] > 0) for row in rows} == {("needletail 1 MiB", False), ("needletail 256 MiB", True)}
     assert "killed for exceeding its memory limit" in bench.measure(f"{command} 1MiB", status=1).text
 
 
