@@ -67,7 +67,7 @@ package final class MVCCSuite {
   package func observe(_ name: String, _ body: () throws -> Trial.Attempt) throws -> Trial.Attempt {
     do {
       let process = try running()
-      let before = Usage(server: try process.cpuNanoseconds())
+      let before = Usage.start(server: try process.cpuNanoseconds())
       var attempt = try body()
       guard process === server else { return attempt }
       let usage = Usage(server: try process.cpuNanoseconds()).since(before)

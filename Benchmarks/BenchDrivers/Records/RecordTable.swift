@@ -91,7 +91,7 @@ package final class RecordTable {
     return unused.baseAddress.unsafelyUnwrapped
   }
 
-  /// The kernel aligns a mapping to huge pages. `malloc` would put a header before it, or waste address space.
+  /// Linux 6.7 and later align a mapping to huge pages. `malloc` would put a header before it, or waste address space.
   private func addChunk(_ bytes: Int) throws -> UnsafeMutableRawPointer {
     try FreeMemory.require(bytes, for: "the next of them")
     guard let chunk = mmap(nil, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), chunk != MAP_FAILED

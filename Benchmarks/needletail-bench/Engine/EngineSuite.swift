@@ -218,7 +218,7 @@ final class EngineSuite {
     _ body: () throws -> [BenchDrivers.Measurement]
   ) throws -> Trial.Attempt {
     // Reader processes belong to the measurement, so their CPU time does not count as a disturbance.
-    let before = Usage(server: CPUTime.ofChildren())
+    let before = Usage.start(server: CPUTime.ofChildren())
     let parts = try body()
     let usage = Usage(server: CPUTime.ofChildren()).since(before)
     let latencies = parts.reduce(into: makeLatencies()) { $0.add($1.latencies) }

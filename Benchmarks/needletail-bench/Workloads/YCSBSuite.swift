@@ -55,7 +55,7 @@ final class YCSBSuite {
     let plan = YCSBRun(
       operations: operations,
       clients: (0..<clients).map { YCSBClient(workload, records, popularity, number: $0, of: clients, seed: seed) })
-    let before = Usage(server: 0)
+    let before = Usage.start(server: 0)
     let result = try target.run(plan)
     var attempt = report(result, result.server?.usage ?? Usage(server: 0).since(before))
     inserted = result.inserted
