@@ -230,6 +230,8 @@ struct FormatTests {
     // Only the last frame may be short.
     let split = [(Array(good[..<size]), UInt32(0), UInt32(1)), (Array(good[size...]), UInt32(0), UInt32(2))]
     #expect(isCorruption(try verify(forge(header, split), path)), "two short frames")
+    header.trees[0].name = ""
+    #expect(try verify(forge(header, [(good, 0, 3)]), path) == .damaged(.header, offset: 0), "a dropped tree's entries")
   }
 
   @Test func aNonSnapshotFileAMissingFileAndANewerSnapshotFormatEachGiveTheirOwnError() throws {

@@ -155,9 +155,10 @@ extension SnapshotHeader {
     for i in 0..<treeCount {
       let at = Self.fixedSize + i * Self.treeSize
       let length = Int(bytes[at])
-      // Format 2 keeps the slots of dropped trees, with empty names. The last slot holds the shared tree. It is never
-      // looked up by name, so its name need not be unique.
-      guard length >= 1 || format > Self.firstFormat, length <= Self.nameMax else { throw damaged }
+      // Format 2 keeps the slots of dropped trees, with empty names. Entries there would be restored where nothing can
+      // reach them. The last slot holds the shared tree. It is never looked up by name, so its name need not be unique.
+      let isDropped = format > Self.firstFormat && bytes.u64(at + 32) == 0
+      guard length >= 1 || isDropped, length <= Self.nameMax else { throw damaged }
       guard let name = String(validating: bytes[(at + 1)..<(at + 1 + length)], as: UTF8.self),
         length == 0 || i == Self.treesMax - 1 || !trees.contains(where: { $0.name == name })
       else { throw damaged }
