@@ -18,7 +18,7 @@ TESTED    = .build-test/release
 UNIT_TESTS = .ci/unit-tests $(TESTED)
 # The suites of `make quick`, and two simulator seeds. Each must be fast in a debug build.
 QUICK_SERVER = AuthRecovery|Command|Core|EtcdFault|ForcedCluster|History|Identity|LogCare|Member|NativeFrontend|Read[A-Za-z]+|Stop|User|V2
-QUICK     = ThreadsTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds|ServerTests\.($(QUICK_SERVER))Tests
+QUICK     = SystemTests|ConformanceTests|needletailTests|RaftNodeTests|aSimulatedClusterStaysLinearizableUnderRandomFaultsForTwoSeeds|ServerTests\.($(QUICK_SERVER))Tests
 # Python with the packages of Tests/EndToEnd/requirements.txt.
 PYTHON    = .venv-test/bin/python
 # pytest workers. Cluster tests mostly wait, so there are more workers than two cores could keep busy.

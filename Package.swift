@@ -82,14 +82,11 @@ let package = Package(
     .systemLibrary(name: "CTLS", path: "Sources/Support/Shims/CTLS"),
     .systemLibrary(name: "CXCrypt", path: "Sources/Support/Shims/CXCrypt"),
 
-    // Threads, locks, clocks, and multi-producer, single-consumer queues.
-    module("NeedletailThreads", in: "Sources/Support", dependencies: ["CNeedletail"]),
-
-    // The output buffer for responses. Storage fills it, and the transport sends it.
-    module("NeedletailBytes", in: "Sources/Support"),
+    // Threads, clocks, the output buffer, text, files and sockets.
+    module("NeedletailSystem", in: "Sources/Support", dependencies: ["CNeedletail"]),
 
     // TLS over memory buffers, for the server's transport and for clients.
-    module("NeedletailTLS", in: "Sources/RPC", dependencies: ["CTLS", "NeedletailBytes", "NeedletailThreads"]),
+    module("NeedletailTLS", in: "Sources/RPC", dependencies: ["CTLS", "NeedletailSystem"]),
 
     // YAML parsing, for the server's configuration file and the benchmark's matrix files.
     module("NeedletailYAML", in: "Sources/Support", dependencies: ["CYAML"]),
@@ -97,20 +94,20 @@ let package = Package(
     // The engine's descent from a root to a record.
     .target(name: "CDescent", path: "Sources/Backend/CDescent"),
     // The storage engine and the WAL do not depend on each other.
-    module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailThreads"], exclude: ["CDescent"]),
-    module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailThreads"]),
+    module("NeedletailBackend", dependencies: ["CDescent", "CNeedletail", "NeedletailSystem"], exclude: ["CDescent"]),
+    module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailSystem"]),
 
     // Typed tables. The module is separate so that the engine needs no Foundation.
     module("NeedletailTables", in: "Sources/Embedding", dependencies: ["CNeedletail", "NeedletailBackend"]),
 
     // Local reads: other processes read a replica's store.
-    module("NeedletailLocal", in: "Sources/Embedding", dependencies: ["NeedletailBackend", "NeedletailThreads"]),
+    module("NeedletailLocal", in: "Sources/Embedding", dependencies: ["NeedletailBackend", "NeedletailSystem"]),
 
     // The C API: include/needletail.h as a module, and its implementation. packaging/lib links the shared library.
     .systemLibrary(name: "CNeedletailAPI", path: "Sources/Support/Shims/CNeedletailAPI"),
     module(
       "NeedletailC", in: "Sources/Embedding",
-      dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailThreads"]),
+      dependencies: ["CNeedletailAPI", "NeedletailBackend", "NeedletailLocal", "NeedletailSystem"]),
 
     // Snapshot files. The module is separate so that embedding the engine needs neither zstd nor OpenSSL.
     module(
@@ -129,7 +126,7 @@ let package = Package(
     // Simulated hardware, for tests only.
     module(
       "NeedletailSimulator", in: "Tests/Simulation",
-      dependencies: ["NeedletailBackend", "NeedletailThreads", "NeedletailWAL"]),
+      dependencies: ["NeedletailBackend", "NeedletailSystem", "NeedletailWAL"]),
 
     // Consensus: a state machine without dependencies, and the runner of etcd-raft's test scripts.
     module("NeedletailRaft"),
@@ -141,9 +138,9 @@ let package = Package(
     module(
       "NeedletailClusterSimulator", in: "Tests/Simulation",
       dependencies: [
-        "NeedletailBackend", "NeedletailBytes", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
+        "NeedletailBackend", "NeedletailSystem", "NeedletailChecker", "NeedletailClient", "NeedletailMVCC",
         "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServices", "NeedletailSimulator",
-        "NeedletailThreads", "NeedletailWAL", external("Logging", "swift-log"),
+        "NeedletailWAL", external("Logging", "swift-log"),
       ]),
 
     executable(
@@ -155,36 +152,36 @@ let package = Package(
 
     // Revisions, history, ranges and transactions.
     module(
-      "NeedletailMVCC", dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages"]),
+      "NeedletailMVCC", dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailSystem", "NeedletailMessages"]),
     // The messages, frames and status codes that clients and servers share.
-    module("NeedletailMessages", in: "Sources/RPC", dependencies: ["NeedletailBytes"]),
+    module("NeedletailMessages", in: "Sources/RPC", dependencies: ["NeedletailSystem"]),
     // Reactors, connections and HTTP.
     module(
       "NeedletailTransport", in: "Sources/RPC",
       dependencies: [
-        "CNeedletail", "CNghttp2", "COpenSSL", "CUring", "CZlib", "NeedletailBytes", "NeedletailMessages",
-        "NeedletailTLS", "NeedletailThreads",
+        "CNeedletail", "CNghttp2", "COpenSSL", "CUring", "CZlib", "NeedletailSystem", "NeedletailMessages",
+        "NeedletailTLS",
       ]),
     // One member's policy, state machine and data directory. The server's threads drive it, and so does the simulator.
     module(
       "NeedletailMember", in: "Sources/Server",
       dependencies: [
-        "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC",
-        "NeedletailMessages", "NeedletailRaft", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
+        "CNeedletail", "COpenSSL", "NeedletailBackend", "NeedletailSystem", "NeedletailMVCC", "NeedletailMessages",
+        "NeedletailRaft", "NeedletailSnapshot", "NeedletailWAL",
       ]),
     // Request handlers, independent of sockets and protocols.
     module(
       "NeedletailServices", in: "Sources/Server",
       dependencies: [
-        "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailBytes", "NeedletailMVCC", "NeedletailMessages",
-        "NeedletailMember", "NeedletailSnapshot", "NeedletailThreads", external("Logging", "swift-log"),
+        "COpenSSL", "CXCrypt", "NeedletailBackend", "NeedletailSystem", "NeedletailMVCC", "NeedletailMessages",
+        "NeedletailMember", "NeedletailSnapshot", external("Logging", "swift-log"),
       ]),
     // The client protocols.
     module(
       "NeedletailFrontend", in: "Sources/Server",
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailMVCC", "NeedletailMessages", "NeedletailMember",
-        "NeedletailServices", "NeedletailThreads", "NeedletailTransport", external("Logging", "swift-log"),
+        "NeedletailServices", "NeedletailSystem", "NeedletailTransport", external("Logging", "swift-log"),
       ]),
     // Assembles a member or a replica.
     module(
@@ -192,13 +189,13 @@ let package = Package(
       dependencies: [
         "CNeedletail", "NeedletailBackend", "NeedletailClient", "NeedletailFrontend", "NeedletailGRPCClient",
         "NeedletailMVCC", "NeedletailMessages", "NeedletailMember", "NeedletailNames", "NeedletailRaft",
-        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailThreads", "NeedletailTransport",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailTLS", "NeedletailSystem", "NeedletailTransport",
         "NeedletailWAL", external("Logging", "swift-log"),
       ]),
     // The Swift client.
     module(
       "NeedletailClient", in: "Sources/RPC",
-      dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailThreads"]),
+      dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailSystem"]),
     // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
     module(
       "NeedletailGRPCClient", in: "Sources/RPC", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
@@ -207,7 +204,7 @@ let package = Package(
     module(
       "NeedletailSnapshotTools", in: "Sources/Programs/Formats",
       dependencies: [
-        "CNeedletail", "NeedletailBackend", "NeedletailBolt", "NeedletailBytes", "NeedletailMVCC", "NeedletailMember",
+        "CNeedletail", "NeedletailBackend", "NeedletailBolt", "NeedletailSystem", "NeedletailMVCC", "NeedletailMember",
         "NeedletailMessages", "NeedletailSnapshot",
       ]),
 
@@ -215,8 +212,8 @@ let package = Package(
     module(
       "NeedletailSubcommands", in: "Sources/Programs",
       dependencies: [
-        "NeedletailBackend", "NeedletailBytes", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC",
-        "NeedletailMember", "NeedletailMessages", "NeedletailSnapshot", "NeedletailThreads", "NeedletailWAL",
+        "NeedletailBackend", "NeedletailSystem", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC",
+        "NeedletailMember", "NeedletailMessages", "NeedletailSnapshot", "NeedletailWAL",
       ]),
 
     // The commit of the build. A module of its own, so that a new commit recompiles nothing else.
@@ -230,7 +227,7 @@ let package = Package(
         "CArguments", "CNeedletail", "CProcessor", "NeedletailBackend", "NeedletailCommit",
         "NeedletailFrontend", "NeedletailMVCC", "NeedletailMessages", "NeedletailNames", "NeedletailMember",
         "NeedletailServer",
-        "NeedletailServices", "NeedletailSnapshot", "NeedletailSubcommands", "NeedletailTLS", "NeedletailThreads",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailSubcommands", "NeedletailTLS", "NeedletailSystem",
         "NeedletailTransport", "NeedletailYAML", external("Logging", "swift-log"),
       ]),
     executable(
@@ -239,7 +236,7 @@ let package = Package(
         "CArguments", "CChildren", "NeedletailClient", "NeedletailDumps", "NeedletailGRPCClient", "NeedletailMessages",
         "NeedletailMVCC", "NeedletailNames", "NeedletailMember", "NeedletailSnapshot", "NeedletailSnapshotTools",
         "NeedletailTLS",
-        "NeedletailThreads",
+        "NeedletailSystem",
       ]),
 
     // What `make build` builds. SwiftPM accepts only one product or target at a time.
@@ -252,10 +249,9 @@ let package = Package(
       name: "BenchDrivers",
       dependencies: [
         "CLMDB", "CRocksDB", "CNeedletail", "CNeedletailAPI", "CNghttp2", "CProcessor", "CZlib", "NeedletailBackend",
-        "NeedletailBytes", "NeedletailC", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
+        "NeedletailSystem", "NeedletailC", "NeedletailDumps", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
         "NeedletailMessages", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailCommit", "NeedletailTLS",
-        "NeedletailThreads", "NeedletailTransport",
-        external("Histogram", "hdrhistogram-swift"),
+        "NeedletailTransport", external("Histogram", "hdrhistogram-swift"),
       ],
       path: "Benchmarks/BenchDrivers",
       // The engines' transaction types are noncopyable and non-escapable.
@@ -277,14 +273,14 @@ let package = Package(
 
     // One directory of tests per module, and their shared helpers.
     .target(
-      name: "TestSupport", dependencies: ["CUring", "NeedletailThreads", "NeedletailTransport"], path: "Tests/Support",
+      name: "TestSupport", dependencies: ["CUring", "NeedletailSystem", "NeedletailTransport"], path: "Tests/Support",
       exclude: ["certificates.sh"],
       swiftSettings: settings),
-    tests("Threads", dependencies: ["CNeedletail", "NeedletailThreads"]),
+    tests("System", dependencies: ["CNeedletail", "NeedletailSystem"]),
     tests(
       "Backend",
       dependencies: [
-        "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailThreads", "TestSupport",
+        "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailSystem", "TestSupport",
       ]),
     tests(
       "Tables", dependencies: ["NeedletailBackend", "NeedletailDumps", "NeedletailTables", "TestSupport"],
@@ -297,20 +293,19 @@ let package = Package(
     tests(
       "MVCC",
       dependencies: [
-        "NeedletailMVCC", "NeedletailBackend", "NeedletailBytes", "NeedletailMessages", "NeedletailSimulator",
+        "NeedletailMVCC", "NeedletailBackend", "NeedletailSystem", "NeedletailMessages", "NeedletailSimulator",
         "TestSupport",
       ]),
     tests(
       "Local",
       dependencies: [
-        "NeedletailBackend", "NeedletailBytes", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember",
-        "NeedletailThreads", "TestSupport",
+        "NeedletailBackend", "NeedletailSystem", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember", "TestSupport",
       ]),
-    tests("TLS", dependencies: ["NeedletailBytes", "NeedletailTLS", "TestSupport"]),
+    tests("TLS", dependencies: ["NeedletailSystem", "NeedletailTLS", "TestSupport"]),
     tests(
       "Transport",
       dependencies: [
-        "CNeedletail", "CNghttp2", "NeedletailBytes", "NeedletailTLS", "NeedletailTransport", "TestSupport",
+        "CNeedletail", "CNghttp2", "NeedletailSystem", "NeedletailTLS", "NeedletailTransport", "TestSupport",
       ]),
     tests(
       "Client",
@@ -320,13 +315,13 @@ let package = Package(
     tests(
       "needletailctl",
       dependencies: [
-        "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailThreads",
+        "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailSystem",
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
     tests(
       "Bench",
       dependencies: [
-        "BenchDrivers", "BenchReports", "CNeedletail", "needletail-bench", "NeedletailThreads", "TestSupport",
+        "BenchDrivers", "BenchReports", "CNeedletail", "needletail-bench", "NeedletailSystem", "TestSupport",
       ]),
     tests(
       "needletail",
@@ -346,10 +341,9 @@ let package = Package(
     tests(
       "Server",
       dependencies: [
-        "CNeedletail", "CNghttp2", "NeedletailBackend", "NeedletailBytes", "NeedletailClient", "NeedletailFrontend",
+        "CNeedletail", "CNghttp2", "NeedletailBackend", "NeedletailSystem", "NeedletailClient", "NeedletailFrontend",
         "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft", "NeedletailMember", "NeedletailServer",
-        "NeedletailServices", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailTLS", "NeedletailThreads",
-        "NeedletailTransport",
+        "NeedletailServices", "NeedletailSnapshot", "NeedletailSnapshotTools", "NeedletailTLS", "NeedletailTransport",
         "NeedletailWAL", "TestSupport", external("Logging", "swift-log"),
       ]),
   ],

@@ -1,7 +1,7 @@
 // The versioned store on top of the engine: its trees, the meaning of its user words, and how it is opened. There is no
 // separate index: the B+tree is the index, and holds each key's latest version. See docs/internals/format.md.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import Synchronization
 
 /// User words of a snapshot: committed together with the data they describe.

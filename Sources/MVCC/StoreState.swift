@@ -1,6 +1,6 @@
 // The trees that a read uses: those of a pinned snapshot, or those of an open batch, including its edits.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// Trivial; valid as long as the snapshot is pinned, or until the batch's next edit.
 struct StoreState {

@@ -1,6 +1,6 @@
 // Prepares spare segments and recycles retired ones.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Spare segments: files that were zero-filled in advance, or retired segments under a new name. A sync of previously

@@ -1,5 +1,5 @@
 // Opening, appending to and closing the log.
-import NeedletailThreads
+import NeedletailSystem
 
 /// The write-ahead log: the only point where a write becomes durable.
 ///

@@ -1,7 +1,7 @@
 // `updateAsync` and `syncAsync`.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

@@ -2,7 +2,7 @@
 // where it causes no extra disk writes.
 import CNeedletail
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

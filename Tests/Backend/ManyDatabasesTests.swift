@@ -1,7 +1,7 @@
 // Many databases in one process share the address space: later ones reserve little, and move when they outgrow it.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import Testing
 

@@ -1,7 +1,7 @@
 // Checkpoints during an open update. They save the earlier updates, contain nothing of the open one, and never wait for it.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import TestSupport
 import Testing

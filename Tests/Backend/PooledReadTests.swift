@@ -1,7 +1,7 @@
 // `Database.read`, which lends readers to any thread.
 
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 struct PooledReadTests {

@@ -2,7 +2,7 @@
 // releases them, while readers hold snapshots of all ages. Real threads also read concurrently with a writer.
 
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import Testing
 

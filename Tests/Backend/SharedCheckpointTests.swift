@@ -1,7 +1,7 @@
 // Durable updates of many threads, which share checkpoints: none of them returns, or is read, before it is on disk.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import Testing
 

@@ -1,5 +1,5 @@
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 @testable import NeedletailBackend

@@ -1,7 +1,7 @@
 // `DatabaseOptions.syncInterval`: published updates become durable without a call. Tests/Embedding kills a real process.
 
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import Testing
 

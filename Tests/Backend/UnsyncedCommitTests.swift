@@ -1,7 +1,7 @@
 // Commits without a sync. `CrashTests` kills their writer and cuts the power at every operation.
 
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

@@ -1,6 +1,6 @@
 // The checks that precede the benchmark's large allocations.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import BenchDrivers

@@ -23,5 +23,5 @@ def test_backtrace_has_files_and_lines(launcher):
     wait_for("the backtrace", lambda: "Backtrace took" in node.output())
     crashes.wait_for_backtrace(node.pid)
     # Idle threads wait in these modules.
-    for directory in ("Support/Threads", "Server/Services"):
+    for directory in ("Support/System", "Server/Services"):
         assert re.search(rf"Sources/{directory}/[\w/]+\.swift:[1-9]", node.output()), node.output()

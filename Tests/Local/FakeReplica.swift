@@ -3,10 +3,9 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailBytes
 import NeedletailLocal
 import NeedletailMVCC
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 
 final class FakeReplica {

@@ -4,7 +4,7 @@ import Glibc
 import NeedletailBackend
 import NeedletailLocal
 import NeedletailMVCC
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

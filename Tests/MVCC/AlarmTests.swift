@@ -1,6 +1,6 @@
 // Commands raise and disarm the store's alarms. Each alarm rejects certain requests.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

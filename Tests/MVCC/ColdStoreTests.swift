@@ -1,6 +1,6 @@
 // Loads and requests must cover the pages that their operations then read. The model tests check that results do not change.
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

@@ -1,6 +1,6 @@
 // Errors as etcd's clients know them: code and text.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

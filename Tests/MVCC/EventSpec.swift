@@ -1,6 +1,6 @@
 // Windows of changes: their requests, their decoding, and the naive store's version of them.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

@@ -1,6 +1,6 @@
 // Windows of changes: the edge cases that random commands seldom reach.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

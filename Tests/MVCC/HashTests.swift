@@ -1,7 +1,7 @@
 // Hashes: the data that they cover, the state that they must not depend on, and their errors. The model test compares
 // them with a naive hash.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

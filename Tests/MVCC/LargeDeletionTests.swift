@@ -1,6 +1,6 @@
 // Deletions that exceed a batch's memory budget.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

@@ -1,6 +1,6 @@
 // Leases in the store: the keys attached to each, and the keys that a revocation deletes.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import Testing
 

@@ -1,6 +1,6 @@
 // Runs random commands and ranges with every option, and compares each response field with the naive store's.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

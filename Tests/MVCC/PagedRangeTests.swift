@@ -1,6 +1,6 @@
 // Paged ranges: their counts at past revisions, the cost of those counts, and the fallback to a stream.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

@@ -1,7 +1,7 @@
 // Limits on the records that one request may scan. A read continues in slices, with the same result as a single pass.
 // An applied command is rejected before it changes anything, identically on every member.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

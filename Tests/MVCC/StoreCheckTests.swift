@@ -1,6 +1,6 @@
 // Values that no server writes, in pages with valid checksums.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import TestSupport

@@ -1,6 +1,6 @@
 // A crash at every disk operation of a store in format 1, of raising its format, and of format 2.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailSimulator
 import Testing

@@ -2,7 +2,7 @@
 // independent of the code under test.
 import Foundation
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 @_exported import TestSupport

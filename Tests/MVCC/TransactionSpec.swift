@@ -1,6 +1,6 @@
 // Transactions as tests describe them, the bytes that they own while they run, and a decoder of their responses.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

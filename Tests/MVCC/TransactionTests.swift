@@ -1,6 +1,6 @@
 // The guarantees of transactions, one rule at a time, and their errors.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

@@ -1,7 +1,7 @@
 // Compaction on a node: background removal, physical compaction, restarts and auto-compaction.
 import Foundation
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailTransport

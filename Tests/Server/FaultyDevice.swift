@@ -1,6 +1,6 @@
 // A log device that wraps another and injects faults, such as a full disk or failed writes.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailWAL
 
 /// Sendable: guarded by its monitor.

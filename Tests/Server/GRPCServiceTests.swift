@@ -1,6 +1,6 @@
 // gRPC's standard services, and etcd's flags for gRPC connections.
 import Foundation
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailTransport
 import TestSupport
 import Testing

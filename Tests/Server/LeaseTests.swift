@@ -1,7 +1,7 @@
 // Leases on a node: deadlines, expiry through the log and restarts. Also unit tests of the lease table.
 import Foundation
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailTransport
 import NeedletailServer

@@ -2,12 +2,11 @@
 import Foundation
 import Logging
 import NeedletailBackend
-import NeedletailBytes
 import NeedletailMVCC
 import NeedletailTransport
 import NeedletailServer
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailWAL
 @_exported import TestSupport
 import Testing

@@ -2,7 +2,7 @@
 import Foundation
 import NeedletailMVCC
 import NeedletailTransport
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailWAL
 import Testing
 
@@ -54,7 +54,7 @@ import Testing
     let each = 1000
     let revisions = ResultBox()
     let threads = try (0..<4).map { thread in
-      try NeedletailThreads.Thread("proposer") {
+      try NeedletailSystem.Thread("proposer") {
         var open: [ReplyAddress] = []
         for i in 0..<each {
           do { open.append(try shared.propose(put: Bytes("t\(thread)-\(i)".utf8), [UInt8(thread)])) } catch {

@@ -1,7 +1,7 @@
 // Password hashing, checked against published hashes.
 import Glibc
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

@@ -1,7 +1,7 @@
 // Allocation failures for requests and responses. The affected call fails with a typed error, or its connection closes
 // if no error can be sent. The server and other clients continue.
 import Foundation
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailTransport
 import Testing

@@ -1,6 +1,6 @@
 // Stores that take different paths to the same content: guarded and general transactions, and snapshots of both store formats.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailMember

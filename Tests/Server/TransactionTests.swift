@@ -2,7 +2,7 @@
 // rejected.
 import Foundation
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailMember

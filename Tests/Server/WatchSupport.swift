@@ -2,11 +2,10 @@
 // and their events are compared with the list of all changes.
 import Foundation
 import Glibc
-import NeedletailBytes
 import NeedletailMVCC
 import NeedletailTransport
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 /// One watch as its client sees it, over any number of streams and servers.

@@ -1,6 +1,6 @@
 // The watch hub's rules, one per test: the response to each request, and its timing.
 import Foundation
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailTransport
 import Testing

@@ -1,6 +1,6 @@
 // Time in tests. Fixtures set every timeout to a day, so none expires by itself. A test of a timer sets that one to an
 // hour, and advances the clock.
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 package let hour_ms: UInt64 = 3_600_000

@@ -1,5 +1,5 @@
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 import Testing
 

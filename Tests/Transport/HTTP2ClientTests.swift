@@ -1,6 +1,6 @@
 // Runs nghttp2's client against our sessions. It validates every frame and field that it receives.
 import CNghttp2
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 import Testing
 

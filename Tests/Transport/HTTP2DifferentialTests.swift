@@ -1,7 +1,7 @@
 // Feeds the same valid and corrupt frames to our session and to nghttp2's. After each frame, both have the same streams
 // with the same fields and data, or both have closed the connection.
 import CNghttp2
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 import Testing
 

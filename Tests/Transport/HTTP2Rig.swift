@@ -1,5 +1,5 @@
 // An HTTP/2 session as a reactor's frontend drives it, without reactor and sockets.
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 
 @testable import NeedletailTransport

@@ -1,5 +1,5 @@
 // RFC 9113's rules for invalid frames, in the order of its sections. Each rule has an error code and a scope.
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 import Testing
 

@@ -1,5 +1,5 @@
 // The authentication token of a header block is stored with its stream, and never with another stream.
-import NeedletailBytes
+import NeedletailSystem
 import TestSupport
 import Testing
 

@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailTLS
 import Synchronization
 import TestSupport

@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailNames
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 
@@ -78,7 +78,7 @@ private func answer(to question: [UInt8], _ servers: [(priority: Int, port: Int,
       _ = bind(server, address, size)
       _ = getsockname(server, address, &size)
     }
-    let thread = try NeedletailThreads.Thread("names") {
+    let thread = try NeedletailSystem.Thread("names") {
       var request = [UInt8](repeating: 0, count: 512)
       var peer = sockaddr_storage()
       var size = socklen_t(MemoryLayout<sockaddr_storage>.size)

@@ -4,7 +4,7 @@
 // other accepts connections, because finding out who has dialed can take milliseconds.
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: the threads share only `state`.

@@ -1,5 +1,5 @@
 // Overwrites random records concurrently with readers, without syncing, at a given commit rate or at full speed.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: the background thread is the store's only writer, and engines allow concurrent readers. All

@@ -1,7 +1,7 @@
 // A non-blocking connection to a server, plain or with TLS, and its buffers.
 import CNeedletail
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailTLS
 
 /// The connection is lost. A load with events reconnects; every other error ends the run.

@@ -2,7 +2,7 @@
 // the same time share one send. Every response is checked.
 import CNeedletail
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 
 final class LoadClient<Wire: ServerWire> {
   struct Slot {

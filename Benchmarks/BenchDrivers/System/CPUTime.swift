@@ -1,6 +1,6 @@
 // The CPU time of this process, of other processes, and of the whole machine.
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 
 package enum CPUTime {
   /// The CPU time of this process, in ns.

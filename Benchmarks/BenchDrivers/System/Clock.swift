@@ -2,7 +2,7 @@
 import Dispatch
 import Glibc
 import Histogram
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 @inline(__always)

@@ -1,7 +1,7 @@
 // The memory that this process can still allocate. Swift aborts if an allocation fails, and the kernel kills a process
 // that exceeds its cgroup's limit. So memory whose size depends on the records is checked before it is allocated.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// What one limit leaves.
 package struct FreeMemory: Equatable {

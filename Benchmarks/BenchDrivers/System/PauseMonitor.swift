@@ -4,7 +4,7 @@
 // queue, is time in which the CPU itself did not run. Waiting for the server or the client therefore does not count.
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 package struct Pause {
   /// Monotonic time.

@@ -1,6 +1,6 @@
 // Separate CPUs for the servers and for the client threads, so that they do not compete.
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 
 package struct Pinning: CustomStringConvertible {
   package let servers: String

@@ -1,7 +1,7 @@
 // The other side: takes requests, and answers what the fuzzer's bytes say.
 import CNeedletail
 import Glibc
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailMessages
 @testable import NeedletailTransport
 

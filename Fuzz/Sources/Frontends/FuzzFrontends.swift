@@ -1,6 +1,6 @@
 // Clients of all protocols, as the fuzzer's bytes tell them: whatever they say, the server lives, and the address sanitizer has
 // nothing to say.
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailMessages
 @testable import NeedletailTransport
 

@@ -2,7 +2,7 @@
 import CNeedletail
 import Glibc
 
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailMessages
 @testable import NeedletailTransport
 

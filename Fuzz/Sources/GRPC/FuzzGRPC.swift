@@ -3,7 +3,7 @@
 // nothing is left when the connection is gone.
 import Glibc
 @testable import NeedletailMessages
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 
 @testable import NeedletailTransport
 

@@ -1,6 +1,6 @@
 // What the client says, and what it sees of what the server says.
 @testable import NeedletailMessages
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 
 @testable import NeedletailTransport
 

@@ -1,7 +1,7 @@
 // A face of two calls over a session as the reactor's has it: each message asks for an answer of some size, or for an error.
 import Glibc
 @testable import NeedletailMessages
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 
 @testable import NeedletailTransport
 

@@ -1,6 +1,6 @@
 // Both neighbours of a gRPC translator, without a socket: the client that submits requests, and the server.
 
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailClient
 @testable import NeedletailGRPCClient
 @testable import NeedletailMessages

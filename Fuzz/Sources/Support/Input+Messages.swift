@@ -1,7 +1,7 @@
 // Messages as the fuzzer's bytes tell them: fields that there are with what they may hold, numbers mostly at the ends of what fits,
 // and now and then anything else.
 @testable import NeedletailMessages
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailTransport
 
 extension Input {

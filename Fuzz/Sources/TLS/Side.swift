@@ -1,5 +1,5 @@
 // One end of a connection in memory, which uses its stream as a reactor does.
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailTLS
 
 final class Side {

@@ -1,5 +1,5 @@
 // WebSocket frames: valid ones yield the messages that were sent, and no outcome depends on how the bytes are split.
-@testable import NeedletailBytes
+@testable import NeedletailSystem
 @testable import NeedletailTransport
 
 private let messageBytesMax = 1 << 10

@@ -5,7 +5,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: `monitor` guards all variables. It is never held during a disk read.

@@ -1,6 +1,6 @@
 // The dictionaries of compressed trees, in the file and in memory. docs/internals/format-compression.md has the layout.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// What the tree of dictionaries holds about one compressed tree.
 struct DictionaryRecord {

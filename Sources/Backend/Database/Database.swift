@@ -8,7 +8,7 @@
 //
 // A sync needs the last two and never the role, so it does not wait for an open update.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 // Unchecked Sendable: the role guards `sealed` and `batch`, and the writer lock `writer`. `FreeSpace` has its own rule.

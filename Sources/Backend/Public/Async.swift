@@ -1,6 +1,6 @@
 // Updates and syncs for tasks, which must not block their thread.
 
-import NeedletailThreads
+import NeedletailSystem
 
 extension Database {
   /// Runs `body` as a write transaction like `update`, but suspends the task instead of blocking its thread.

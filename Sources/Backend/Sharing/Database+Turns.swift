@@ -8,7 +8,7 @@
 //             for readers
 //   restart   anything else: as a shared writer opens, with a new range of transactions unless the file was closed cleanly
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The objects that a database needs to take turns, in addition to `TurnState`.

@@ -1,6 +1,6 @@
 // The writer's half of the protocol between processes. `SharedPin` describes the protocol and has the readers' half.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// A snapshot with the state of the file at its publication.

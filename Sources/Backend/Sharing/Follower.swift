@@ -1,7 +1,7 @@
 // What the readers of one process share when another process writes: their blocks of slots, and the mapping of a file
 // that grows without their help. `SharedPin` has the protocol.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: `growth` guards the store, and the rest is atomic or immutable.

@@ -9,7 +9,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 struct TurnLock: Sendable {

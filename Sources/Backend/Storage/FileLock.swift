@@ -8,7 +8,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// Held until `release`. Unchecked Sendable: `mutex` guards all mutable state.
 package final class FileLock: @unchecked Sendable {

@@ -10,7 +10,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: only the writer uses `size`, `dirty`, `window` and the mappings; readers get the file's extent

@@ -2,7 +2,7 @@
 // that its reads fill counts towards the limit.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package enum MemoryLimit {

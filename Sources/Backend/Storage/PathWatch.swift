@@ -11,7 +11,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: `failure` is immutable, and the rest is atomic or has a lock.

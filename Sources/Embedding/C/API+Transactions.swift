@@ -3,7 +3,7 @@
 
 import CNeedletailAPI
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 @c @implementation public func nt_begin(

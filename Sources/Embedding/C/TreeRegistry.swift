@@ -2,7 +2,7 @@
 // safe after its tree is dropped or its creation is rolled back.
 
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 typealias TreePointer = UnsafeMutablePointer<TreeHandle>

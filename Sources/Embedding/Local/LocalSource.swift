@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 
 /// Any number of threads may use it, each with a reader of its own.
 package struct LocalSource: ~Copyable, Sendable {

@@ -4,7 +4,7 @@
 //   1, kind u32 big-endian, member id u64 big-endian          empty: the alarm is raised
 //   2                                                         empty: the store was compacted to revision 0
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 package struct Alarm: Hashable, Comparable, Sendable {
   /// The raw values are those of etcd's AlarmType.

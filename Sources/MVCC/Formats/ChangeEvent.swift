@@ -1,6 +1,6 @@
 // A watch event and its wire encoding, which is etcd's mvccpb.Event for every frontend.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// Owns no memory: its pointers refer to a pinned page or an `EventBlock`.
 package struct ChangeEvent {

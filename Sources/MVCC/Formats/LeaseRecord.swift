@@ -10,7 +10,7 @@
 // keys are shorter. A copy of the file may have larger pages, so the long form is recognized by its non-empty value,
 // and lookups try the length for every page size.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 package struct LeaseRecord: Equatable, Sendable {
   package static let size = 16

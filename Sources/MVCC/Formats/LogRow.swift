@@ -11,7 +11,7 @@
 // A row's name in the tree is its `LogKey`. Store format 2 adds a second form, the link. Its name continues with byte 0 and
 // the key, and its value is only the record, whose overflow run can thus move from `current` without a copy.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// A parsed row. Its pointers refer to the page, but a link's key is valid only as long as its name.
 struct LogRow {

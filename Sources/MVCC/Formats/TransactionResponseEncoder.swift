@@ -1,5 +1,5 @@
 // Encodes a TxnResponse. Each operation's response is written first, and its tags and lengths are inserted afterwards.
-import NeedletailBytes
+import NeedletailSystem
 
 enum TransactionResponseEncoder {
   /// Field of a ResponseOp.

@@ -1,7 +1,7 @@
 // Reads a past version of one key. The search goes back from the newest version through the `log` tree, always by the
 // longest link that does not overshoot.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 struct History {
   private let log: TreeView

@@ -4,7 +4,7 @@
 // Keys that version 1 commands stored in the long form (see LeaseRecord.swift) are compared by their stored prefix,
 // which is about a thousand bytes long.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension TreeView {
   /// For a `lease` tree. `bounds` alternates the inclusive start and the exclusive end of each interval, in key order.

@@ -1,6 +1,6 @@
 // A decoded range request, and the conventions by which key and range_end define an interval.
 
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 /// Holds only pointers into the request and scalars, so building one does not allocate.

@@ -4,7 +4,7 @@
 // limit, only the best `limit` pairs so far are kept; without one, all are. Both cases use a heap, so that the cost of
 // sorting is spread over the pairs and no step takes long. The sorted ranges of a store share a memory budget, and a
 // range that exceeds it is rejected.
-import NeedletailBytes
+import NeedletailSystem
 import Synchronization
 
 extension RangeReader {

@@ -4,7 +4,7 @@
 // A single message needs its size before the first byte, because it is length-prefixed. A frontend that sends each
 // chunk as a separate message skips the measuring pass.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import Synchronization
 
 /// Not thread-safe. Releases its reader when it is deallocated.

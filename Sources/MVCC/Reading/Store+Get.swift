@@ -1,7 +1,7 @@
 // Gets of one key at the latest revision. They neither allocate nor lock, and copy the stored fields at most once.
 import CNeedletail
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension Store {
   @inline(__always)

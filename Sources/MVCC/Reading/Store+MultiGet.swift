@@ -1,7 +1,7 @@
 // The fast path for a transaction of plain gets. The keys are looked up together, and each key-value pair is copied
 // once, to its final position in the response.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 extension Store {

@@ -1,6 +1,6 @@
 // Range: builds one response body from one pinned snapshot.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import Synchronization
 
 extension Store {

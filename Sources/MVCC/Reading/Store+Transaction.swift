@@ -1,7 +1,7 @@
 // The read side of transactions. A read-only transaction runs on the read path, on a pinned snapshot. Any other has a
 // dry run first, which measures its scans and its response while it can still be rejected.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension Store {
   package enum TransactionExecution {

@@ -1,6 +1,6 @@
 // The read side of the v2 API.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 package struct V2Query: Sendable {
   package var path: V2Path

@@ -1,7 +1,7 @@
 // The write side of the v2 API. It follows etcd 3.4's store in the order of its checks, the resulting node indexes and
 // the contents of events. A rejection is an ordinary response, not a thrown error.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// Applies a command and appends its response. Its changes are added to `v2Events`.

@@ -1,6 +1,6 @@
 // A v2 API write as stored in the Raft log, in its own protobuf message. It carries the proposer's time, which is the
 // only time used when it is applied.
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 package struct V2Command: Equatable, Sendable {

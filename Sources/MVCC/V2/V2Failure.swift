@@ -1,5 +1,5 @@
 // Errors of the v2 API: etcd's codes, texts and HTTP statuses.
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 package struct V2Failure: Error, Equatable, Sendable {

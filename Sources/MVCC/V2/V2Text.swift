@@ -1,5 +1,5 @@
 // Nodes and events of the v2 API as JSON, in etcd's order of fields.
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 /// Writes the fields of a JSON object, with commas between them.

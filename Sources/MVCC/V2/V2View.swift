@@ -1,6 +1,6 @@
 // Reads the v2 API's tree, from a reader's snapshot or from a batch.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 struct V2View {
   /// Nil if no v2 command was ever applied.

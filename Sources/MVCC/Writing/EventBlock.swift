@@ -1,6 +1,6 @@
 // The changes of one commit, copied for watchers. The apply thread captures them as it applies them, so watchers that
 // are caught up never read the trees.
-import NeedletailBytes
+import NeedletailSystem
 
 /// The location of a change in a block. Its key, new fields and previous fields are contiguous from `start`.
 private struct EventEntry {

@@ -1,7 +1,7 @@
 // The fast path for the transaction that Kubernetes sends for every write. It allocates nothing, and the comparison shares
 // its descent with the edit.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// One comparison, one put or deletion if it holds, and optionally a plain get if it does not, all on the same key.
 package struct GuardedWrite {

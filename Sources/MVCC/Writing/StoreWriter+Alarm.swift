@@ -1,6 +1,6 @@
 // Raises and disarms alarms. Both are ordinary log commands, so that all members reject the same requests.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// Raises an alarm and appends an AlarmResponse body that names it. Raising it again changes nothing.

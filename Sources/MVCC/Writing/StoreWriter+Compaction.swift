@@ -9,7 +9,7 @@
 //
 // Progress is implied by the rows that remain, so a crash loses at most the last batch.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// Makes `wanted` the oldest readable revision, and appends a CompactionResponse body to `out`. As in etcd, a store

@@ -2,7 +2,7 @@
 // pages, and then updates one tree at a time. Log rows are thus appended without a descent per row, and live keys are
 // removed a whole leaf at a time.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// The keys to delete. Each is a `Head`, a graveyard entry and a log row, which for a link ends after the key.
 private struct Victims: Sequence, IteratorProtocol {

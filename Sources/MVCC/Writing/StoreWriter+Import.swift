@@ -3,7 +3,7 @@
 // Changes must arrive in revision order. Those at or below the compacted revision keep no history. They get a log row
 // only at the compacted revision itself, where a watch may start.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// Sets the revision at which the imported history starts. Call it before the first change, in a separate batch.

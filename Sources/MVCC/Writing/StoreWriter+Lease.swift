@@ -1,6 +1,6 @@
 // The write side of leases: granting, revoking, checkpointing, and attaching keys.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// etcd's maximum TTL in seconds.

@@ -1,7 +1,7 @@
 // Applies a transaction to the write batch. All validation comes first. The transaction then runs as one revision with
 // consecutive sub-revisions, and each operation sees the changes before it.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 extension StoreWriter {
   /// Appends a TxnResponse body to `out`. An error leaves the batch untouched, with one exception. If the transaction's

@@ -1,6 +1,6 @@
 // The edits that give one key a new version, and move its old one into the history.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 /// A key must not point into a page. The first edit invalidates the old record.
 extension StoreWriter {

@@ -1,6 +1,6 @@
 // The write side: turns commands into edits of the store's trees and encoded responses. The single writer owns it.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 
 package struct PutCommand {
   package var key: UnsafeRawBufferPointer

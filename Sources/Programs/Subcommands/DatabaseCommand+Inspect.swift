@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailDumps
 import NeedletailMember
 import NeedletailSnapshot

@@ -2,7 +2,7 @@
 // prefixed with its name. A member that exits is restarted after a delay, so that the user can watch the others
 // continue without it.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 package struct LocalCluster {
   private struct Member {

@@ -4,7 +4,7 @@ import Logging
 import NeedletailMember
 import NeedletailNames
 import NeedletailServer
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 struct ClusterStart {

@@ -1,6 +1,6 @@
 // Reports the conversion of an old database file, which delays a start, to the log and to the service manager.
 import Logging
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 final class ConversionLog: Sendable {

@@ -1,7 +1,7 @@
 // Stops a member that its cluster has expelled, by signaling the main thread.
 import Glibc
 import Logging
-import NeedletailThreads
+import NeedletailSystem
 
 final class ExpulsionSignal: Sendable {
   static let signal = SIGUSR2

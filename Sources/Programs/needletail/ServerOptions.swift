@@ -3,7 +3,7 @@ import NeedletailBackend
 import NeedletailFrontend
 import NeedletailMember
 import NeedletailServer
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 struct ServerOptions: Sendable {

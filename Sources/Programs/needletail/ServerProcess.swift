@@ -11,7 +11,7 @@ import NeedletailFrontend
 import NeedletailMember
 import NeedletailServer
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 struct ServerProcess {

@@ -2,7 +2,7 @@
 import Logging
 import NeedletailServer
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 /// Sendable because only the main thread starts, polls and stops it.

@@ -2,7 +2,7 @@
 import Logging
 import NeedletailServer
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 
 extension TLSEndpoint {
   /// Loads the files at startup, where an unusable file is fatal.

@@ -5,7 +5,7 @@ import Glibc
 import Logging
 import NeedletailCommit
 import NeedletailSubcommands
-import NeedletailThreads
+import NeedletailSystem
 
 func variables() -> [String: String] {
   var found: [String: String] = [:]

@@ -3,7 +3,7 @@
 
 import Glibc
 import NeedletailClient
-import NeedletailThreads
+import NeedletailSystem
 
 enum CheckLoad {
   /// Evenly spaced puts for a fixed time. Clients that fall behind do not catch up with a burst.

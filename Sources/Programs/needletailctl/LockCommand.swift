@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailClient
-import NeedletailThreads
+import NeedletailSystem
 
 extension Command {
   static let lock = Command(

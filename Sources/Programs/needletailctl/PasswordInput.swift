@@ -1,7 +1,7 @@
 // Reads passwords from a terminal or a pipe.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 enum PasswordInput {
   /// Prompts for a password with echo disabled. If standard input is not a terminal, reads one line from it.

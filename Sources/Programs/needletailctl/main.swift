@@ -1,7 +1,7 @@
 // The entry point of needletailctl.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 Termination.enableForInit()
 exit(Program.run(Program.arguments()))

@@ -1,6 +1,6 @@
 // An event that happens once, and for which any number of tasks may wait.
 
-import NeedletailThreads
+import NeedletailSystem
 
 final class AsyncLatch: Sendable {
   private struct State {

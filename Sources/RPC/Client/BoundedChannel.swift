@@ -1,6 +1,6 @@
 // A channel from a thread to one task. It counts the buffered bytes to apply backpressure to the sender.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// Sendable because `monitor` guards all state. The monitor is signaled when space frees up or the channel ends.
 final class BoundedChannel<Element: Sendable>: @unchecked Sendable {

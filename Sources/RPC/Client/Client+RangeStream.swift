@@ -1,7 +1,7 @@
 // Large ranges with async/await.
 
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// The key-value pairs of a range, in chunks of typically 256 KiB, at one revision and in key order or its reverse.
 ///

@@ -6,7 +6,7 @@
 
 import Glibc
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// The state that the client's thread drives: calls, watches and leases.
 final class ClientLoop {

@@ -1,7 +1,7 @@
 // A client's credentials, and the auth token that its connections share.
 
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// A user name and password, or a token, for servers that have authentication enabled.
 ///

@@ -1,6 +1,6 @@
 // Time on the monotonic clock. It is cheaper than `ContinuousClock` and needs no generics.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// A point in time, in `monotonicNanoseconds`. `never` is later than any other.
 package struct Instant: Comparable, Sendable {

@@ -1,6 +1,6 @@
 // All tasks of a session use the same key for a lock or an election. This records which of them depend on that key.
 
-import NeedletailThreads
+import NeedletailSystem
 
 final class KeyClaims: Sendable {
   enum Mode {

@@ -1,6 +1,6 @@
 // Mutual exclusion between the tasks of one process, by key.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// An asynchronous mutex for each key. Tasks get it in the order of their calls. An unlocked key takes no memory.
 final class KeyedMutex: Sendable {

@@ -1,5 +1,5 @@
 // An endpoint's current TLS policy. It is reloaded when its files change, so a new certificate needs no restart.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: the state is guarded, and the generation atomic.

@@ -1,6 +1,6 @@
 // The TLS state of one connection, over memory buffers. The caller does the I/O. Only one thread may use it at a time.
 import CTLS
-import NeedletailBytes
+import NeedletailSystem
 
 /// Sendable: ownership passes from thread to thread, and is never shared.
 package final class TLSStream: @unchecked Sendable {

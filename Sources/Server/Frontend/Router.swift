@@ -4,7 +4,7 @@ import Glibc
 import Logging
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 package struct Router: Handler {

@@ -6,7 +6,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
 import NeedletailSnapshot
-import NeedletailThreads
+import NeedletailSystem
 
 extension ApplyThread {
   private var goesOn: Bool { !status.isStopping.load(ordering: .relaxed) }

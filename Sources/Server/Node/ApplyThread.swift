@@ -6,7 +6,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package struct ApplyOptions: Sendable {

@@ -5,7 +5,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 /// Reports the apply thread's progress to the checkpoint thread. Sendable: the monitor guards all state.
 package final class CheckpointTrigger: @unchecked Sendable {

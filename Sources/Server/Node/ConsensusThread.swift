@@ -6,7 +6,7 @@ import Glibc
 import Logging
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: other threads use the inbox; the rest belongs to the thread from `start` until `stop` has joined it.

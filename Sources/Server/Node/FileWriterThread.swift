@@ -1,7 +1,7 @@
 // Performs the core's effects on a snapshot's download and on the history file, so that the consensus thread never waits for them.
 import Glibc
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 
 final class FileWriterThread: Sendable {
   enum Job: Sendable {

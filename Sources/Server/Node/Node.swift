@@ -4,7 +4,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailWAL
 
 package typealias PageStoreMaker = @Sendable () throws(DatabaseError) -> any PageStore

@@ -2,7 +2,7 @@
 // permanently free.
 import NeedletailMessages
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 /// The apply thread adds and rejects, the checkpoint thread releases. Sendable: guarded by the monitor.
 package final class PhysicalCompactions: @unchecked Sendable {

@@ -5,7 +5,7 @@ import Logging
 import NeedletailFrontend
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 /// Routes responses and stream messages to their reactors.

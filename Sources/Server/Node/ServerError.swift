@@ -2,7 +2,7 @@
 import Glibc
 import NeedletailMember
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 package enum ServerError: Error, Equatable, Sendable {

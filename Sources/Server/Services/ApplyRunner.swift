@@ -2,7 +2,7 @@
 // and the simulator run the same step, and differ only in their `ApplyHost`.
 import NeedletailMVCC
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 
 /// The threads and services of a driver.
 package protocol ApplyHost {

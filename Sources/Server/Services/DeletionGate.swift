@@ -8,7 +8,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// What a request may delete.

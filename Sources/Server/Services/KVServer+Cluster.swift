@@ -2,7 +2,7 @@
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// This member's configured name and client URLs.
 package struct MemberOptions: Sendable {

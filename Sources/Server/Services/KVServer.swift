@@ -4,7 +4,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 package struct ServiceOptions: Sendable {
   package var member = MemberOptions()

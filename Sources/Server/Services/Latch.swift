@@ -1,7 +1,7 @@
 // Records the first unrecoverable failure. It is logged once and stops the process.
 import Glibc
 import Logging
-import NeedletailThreads
+import NeedletailSystem
 
 /// Sendable: the reason is guarded by the monitor.
 package final class Latch: @unchecked Sendable {

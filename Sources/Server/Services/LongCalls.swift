@@ -2,7 +2,7 @@
 // it runs.
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: the worker and the count are thread-safe. The rest belongs to the thread, and then to the caller of

@@ -1,9 +1,8 @@
 // Runs expensive reads on a separate thread, so that they do not delay the other clients of a reactor.
 import NeedletailBackend
-import NeedletailBytes
 import NeedletailMVCC
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 package final class LongReads: Service {
   /// Appends the response message. It checks periodically whether the client still waits.

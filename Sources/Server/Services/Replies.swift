@@ -1,7 +1,7 @@
 // Routing of the responses and stream messages that other threads produce.
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// Implemented by the owner of the clients' connections. Any thread may call it.
 package protocol ReplySink: ResponseSink {

@@ -3,7 +3,7 @@ import Logging
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The state that the threads of one member share.

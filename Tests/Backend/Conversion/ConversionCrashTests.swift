@@ -1,7 +1,7 @@
 // Kills and power failures during a conversion. The files are real, and a model says what of them is durable.
 
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

@@ -2,7 +2,7 @@
 
 import CNeedletail
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

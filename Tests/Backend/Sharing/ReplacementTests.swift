@@ -1,7 +1,7 @@
 // A job publishes another file at the path of an open database. python/tests does that with real processes.
 
 import Foundation
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

@@ -2,7 +2,7 @@
 
 import Glibc
 import NeedletailSimulator
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

@@ -1,6 +1,6 @@
 // Readers see a durable update, and those that follow it, only after its sync.
 
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailBackend

@@ -4,7 +4,7 @@ import Glibc
 import NeedletailClient
 import NeedletailMember
 import NeedletailServer
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 final class RunningCluster {

@@ -3,7 +3,7 @@ import Foundation
 import NeedletailClient
 import NeedletailMessages
 import NeedletailServer
-import NeedletailThreads
+import NeedletailSystem
 import TestSupport
 import Testing
 

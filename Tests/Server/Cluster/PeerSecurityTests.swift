@@ -2,7 +2,7 @@
 import CNeedletail
 import Foundation
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 import Synchronization
 import TestSupport

@@ -1,7 +1,7 @@
 // Reads wait for a ReadIndex round that began after they arrived, and for its entry.
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @testable import NeedletailMember

@@ -4,7 +4,7 @@
 // K3: an observer is not told of a write that has changed nothing.
 
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailClient
 import NeedletailMember
 import NeedletailMessages

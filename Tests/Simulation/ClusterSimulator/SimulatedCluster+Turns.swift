@@ -4,7 +4,7 @@ import NeedletailMember
 import NeedletailMessages
 import NeedletailRaft
 import NeedletailSimulator
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailWAL
 
 extension SimulatedCluster {

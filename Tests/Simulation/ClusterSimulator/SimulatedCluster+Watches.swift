@@ -3,7 +3,7 @@
 // W1: a watch gets each change once, in order and without gaps, whichever members it moves between.
 // W2: a progress response never overtakes an event, and never names a revision before the one that the watch has reached.
 
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices

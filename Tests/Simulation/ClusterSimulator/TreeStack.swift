@@ -1,7 +1,7 @@
 // The store of one process, with the engine on a simulated disk, and helpers to read it.
 
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailClient
 import NeedletailMVCC
 import NeedletailMember

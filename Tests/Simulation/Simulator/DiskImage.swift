@@ -3,7 +3,7 @@
 
 import Glibc
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// A writable, zero-filled range of fixed capacity. Used by one thread.

@@ -3,7 +3,7 @@
 // there are such updates, so a program whose updates are all durable has no thread.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// Unchecked Sendable: `mutex` guards `database`.
 final class BackgroundSync: @unchecked Sendable {

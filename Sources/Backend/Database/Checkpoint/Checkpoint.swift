@@ -11,7 +11,7 @@
 //
 // An update may be open during any step. The checkpoint reads only published state, and so contains nothing of it.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 extension Database {

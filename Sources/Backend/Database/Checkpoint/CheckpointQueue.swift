@@ -7,7 +7,7 @@
 // each thread would join only every second checkpoint. So the leader waits for as many threads as the previous
 // checkpoint saw, for a fraction of its duration at most. A single thread never waits.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// Unchecked Sendable: `mutex` guards all state.
 final class CheckpointQueue: @unchecked Sendable {

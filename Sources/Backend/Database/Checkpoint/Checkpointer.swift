@@ -6,7 +6,7 @@
 // the steps.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// Unchecked Sendable: `lock` guards the variables.
 final class Checkpointer: @unchecked Sendable {

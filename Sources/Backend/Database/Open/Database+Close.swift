@@ -11,7 +11,7 @@
 //
 // As in `ReaderTable`, at least one of the two sees the other's store.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 extension Database {

@@ -2,7 +2,7 @@
 // otherwise never be closed.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// The databases that are to be saved when the process exits.
 enum OpenDatabases {

@@ -2,7 +2,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 extension Database {

@@ -1,5 +1,5 @@
 import CNeedletail
-import NeedletailThreads
+import NeedletailSystem
 
 extension OpenDatabases {
   /// Holds the list's lock across every fork. Otherwise a child that opens a database could wait for a thread that

@@ -1,6 +1,6 @@
 // Writes the open batch to the file and publishes its snapshot. Under the writer lock.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 extension Database {

@@ -4,7 +4,7 @@
 // a checkpoint writes a whole region even if few of its pages are new. In a longer file, each region has time to become
 // nearly empty before it is reused.
 
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: any thread may use `isFull` and `shrinkLock`. The writer lock guards the rest.

@@ -16,7 +16,7 @@
 // A transaction that step 4 finds open will see the flag. One that it finds idle no longer touches the database.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: only a reservation's thread uses its reader, and the lists have a lock.

@@ -24,7 +24,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Unchecked Sendable: the slots are atomics, and the rest does not change while there are readers.

@@ -10,7 +10,7 @@
 // and the file keeps its size. A crash between two steps leaves a valid file that is longer than necessary.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// The result of `Database.shrink(while:)`.
 public struct ShrinkReport: Sendable, Equatable {

@@ -4,7 +4,7 @@
 // first request and exits when idle, so closing a database need not stop it. Each request is a suspended task, which
 // bounds the queue.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// One call, from its submission until its task resumes.
 final class AsyncRequest: Sendable {

@@ -1,6 +1,6 @@
 // Beginning and ending a batch. `Database.swift` describes the locks.
 
-import NeedletailThreads
+import NeedletailSystem
 
 extension Database {
   /// Whether a full disk has rejected an overwrite of allocated pages.

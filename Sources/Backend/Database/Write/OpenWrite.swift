@@ -1,6 +1,6 @@
 // A write transaction without a closure, for callers in other languages.
 
-import NeedletailThreads
+import NeedletailSystem
 
 /// Holds the writer's role from `Database.beginWrite` until `commit` or `abort`. One thread at a time may use it, and the
 /// caller keeps the database alive. An edit invalidates the results of earlier reads, and its arguments must not point

@@ -2,7 +2,7 @@
 // them. Meanwhile the batch reads these pages from memory.
 
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// Unchecked Sendable: until `awaitWrite` returns, the runs and their memory are immutable, and only the thread
 /// accesses `failure`.

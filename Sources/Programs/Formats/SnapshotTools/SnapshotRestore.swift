@@ -5,7 +5,7 @@
 // format.
 import Glibc
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailSnapshot

@@ -5,7 +5,7 @@ import NeedletailBackend
 import NeedletailDumps
 import NeedletailMember
 import NeedletailSnapshot
-import NeedletailThreads
+import NeedletailSystem
 
 enum ImportTarget {
   /// A C string, because a signal handler must not allocate. It is set before the handler is installed.

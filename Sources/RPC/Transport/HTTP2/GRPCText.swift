@@ -1,5 +1,5 @@
 // Encodes an error message for the `grpc-message` header. UTF-8 bytes that are not printable ASCII, and %, become %XX.
-import NeedletailBytes
+import NeedletailSystem
 
 package enum GRPCText {
   /// A size that clients accept in a field and that fits in one frame. Longer text is truncated.

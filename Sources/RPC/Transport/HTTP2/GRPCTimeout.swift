@@ -1,5 +1,5 @@
 // Parses the `grpc-timeout` header: at most eight digits and a unit.
-import NeedletailBytes
+import NeedletailSystem
 
 package enum GRPCTimeout {
   /// Nil if the value is malformed.

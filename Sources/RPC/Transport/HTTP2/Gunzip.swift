@@ -1,6 +1,6 @@
 // Decompresses a gzip request message. The caller limits the decompressed size.
 import CZlib
-import NeedletailBytes
+import NeedletailSystem
 
 package enum Gunzip {
   package enum Failure: Error {

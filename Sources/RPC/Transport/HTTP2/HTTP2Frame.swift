@@ -1,5 +1,5 @@
 // The HTTP/2 frame header, and the RFC 9113 codes of frame types, flags, settings and errors.
-import NeedletailBytes
+import NeedletailSystem
 
 enum HTTP2Kind {
   static var data: UInt8 { 0 }

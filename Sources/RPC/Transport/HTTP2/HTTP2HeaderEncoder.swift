@@ -1,7 +1,7 @@
 // Encodes response header blocks in HPACK. All successful gRPC responses have the same fields, which take one byte each
 // once they are in the client's dynamic table. All other fields are literals without indexing, so the table never
 // changes again.
-import NeedletailBytes
+import NeedletailSystem
 
 struct HTTP2HeaderEncoder {
   /// Which of our fields are in the client's dynamic table.

@@ -1,5 +1,5 @@
 // The state that one reactor's HTTP/2 sessions share: limits, routes, the HPACK allocator and free stream records.
-import NeedletailBytes
+import NeedletailSystem
 
 package typealias HTTP2PoolPointer = UnsafeMutablePointer<HTTP2Pool>
 

@@ -4,7 +4,7 @@
 // does not change the table, and keeps its meaning while the table is unchanged. It is therefore compared with the
 // cache instead of being decoded again.
 import CNghttp2
-import NeedletailBytes
+import NeedletailSystem
 
 /// The values extracted from a request's headers. Headers that also leave text in the stream are not cached: see
 /// `isPlain`.

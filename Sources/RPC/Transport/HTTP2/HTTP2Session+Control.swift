@@ -1,5 +1,5 @@
 // HTTP/2 control frames: all frames other than HEADERS and DATA.
-import NeedletailBytes
+import NeedletailSystem
 
 extension HTTP2Session {
   func takeControl(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {

@@ -2,7 +2,7 @@
 // reset. All other checks happen when the request is served, where a gRPC client can get a more informative error.
 import CNghttp2
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 
 extension HTTP2Session {
   /// Processes one field of the current block. `stream` is nil for trailers, which are validated but not stored.

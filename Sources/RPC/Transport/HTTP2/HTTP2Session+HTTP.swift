@@ -1,5 +1,5 @@
 // Requests that are not gRPC. The session keeps their header fields, and passes their bodies on as bytes in both directions.
-import NeedletailBytes
+import NeedletailSystem
 
 extension HTTP2Session {
   /// Header fields beyond this size are truncated. The size exceeds the HTTP/1.1 parser's limit, so the parser rejects

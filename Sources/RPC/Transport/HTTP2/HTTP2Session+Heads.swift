@@ -3,7 +3,7 @@
 // Every header block is decoded, even for a rejected stream, because it may change the table that later blocks refer
 // to.
 import CNghttp2
-import NeedletailBytes
+import NeedletailSystem
 
 extension HTTP2Session {
   func takeHeaders(_ head: HTTP2FrameHeader, _ payload: UnsafeRawPointer) throws(HTTP2Violation) {

@@ -1,6 +1,6 @@
 // Large responses that fit the client's flow-control windows. They are not copied to the stream's `held` buffer. A
 // large value is sent by reference, so it is not copied to the connection's output either.
-import NeedletailBytes
+import NeedletailSystem
 
 extension HTTP2Session {
   /// Whether the flow-control windows allow sending `bytes` on the stream now.

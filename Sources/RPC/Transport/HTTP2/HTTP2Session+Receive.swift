@@ -1,7 +1,7 @@
 // Parses received bytes into frames, wherever they are split. All input is untrusted: RFC 9113 defines the valid frames
 // and the errors for invalid ones. A frame, at most 16 KiB, is processed once it is complete. DATA is processed as it
 // arrives.
-import NeedletailBytes
+import NeedletailSystem
 
 /// The state of the frame parser.
 struct HTTP2ParserState {

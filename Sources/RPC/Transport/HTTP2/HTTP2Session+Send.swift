@@ -1,6 +1,6 @@
 // Sends HTTP/2 responses under flow control.
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 
 private var frameHeaderSize: Int { FrameCuts.headSize }
 

@@ -9,7 +9,7 @@
 // keep. For closed streams, only IDs are kept.
 import CNghttp2
 import CNeedletail
-import NeedletailBytes
+import NeedletailSystem
 
 package struct HTTP2SessionState {
   var connection: ConnectionPointer

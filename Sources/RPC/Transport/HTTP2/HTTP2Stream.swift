@@ -1,6 +1,6 @@
 // A stream's record, with its buffered request and response bytes. It is trivial memory from the reactor's pool,
 // accessed by pointer.
-import NeedletailBytes
+import NeedletailSystem
 
 package typealias HTTP2StreamPointer = UnsafeMutablePointer<HTTP2Stream>
 

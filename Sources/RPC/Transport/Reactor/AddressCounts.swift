@@ -1,6 +1,6 @@
 // Counts the connections of each client address across all reactors. Used only if a per-address limit is set, and only
 // when a connection opens or closes.
-import NeedletailThreads
+import NeedletailSystem
 
 final class AddressCounts: Sendable {
   private let counts = Guarded<[UInt64: Int]>([:])

@@ -1,6 +1,6 @@
 // Decides whether a reactor polls before it sleeps. Waking a sleeping CPU takes longer than serving a get, but polling pays only if
 // the next request arrives in time. So the reactor polls only while its recent idle periods were short.
-import NeedletailThreads
+import NeedletailSystem
 
 struct BusyPoll {
   /// The longest poll; 0 disables polling.

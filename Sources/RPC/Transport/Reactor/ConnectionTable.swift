@@ -5,7 +5,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 @usableFromInline
 package struct ConnectionTable {

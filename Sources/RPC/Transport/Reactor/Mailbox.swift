@@ -6,7 +6,7 @@
 
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 /// The type of a mailbox message.
 @usableFromInline

@@ -1,6 +1,6 @@
 // The state for moving connections away from a reactor: its load, the target, and the connections that are ready to go.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 
 struct Migration {
   private var meter = LoadMeter()

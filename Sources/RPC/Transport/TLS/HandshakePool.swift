@@ -5,7 +5,7 @@
 // round-robin by source network, so a source that opens many delays only itself. The handshakes in progress are limited
 // per source and in total. At a limit, a new handshake evicts the oldest stalled one. Within a source the newest starts
 // first, because its client is the most likely to be still waiting.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: the monitor's lock guards the queues, and the counters are atomic.

@@ -1,6 +1,6 @@
 // The life of a call on every frontend: `start` when it arrives, `admit` before each attempt to serve it, and
 // exactly one `finish`, whether or not it was admitted.
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 extension Calls {

@@ -1,7 +1,7 @@
 // The past of a call that waits, which requests wait for a ReadIndex round, and how they join the reactor's `WaitingCalls`.
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 extension Calls {

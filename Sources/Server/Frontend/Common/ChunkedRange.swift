@@ -2,7 +2,7 @@
 // two, and no response blocks the loop for long. The frontends add only their framing.
 import NeedletailMVCC
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 /// Once it is open, it holds a reader until it is deallocated. Only the reactor's thread accesses it.

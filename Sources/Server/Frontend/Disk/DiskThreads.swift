@@ -2,7 +2,7 @@
 // store that is in memory has none.
 import NeedletailBackend
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 /// Unchecked Sendable: `mutex` guards all variables. It is never held during a disk read.
 final class DiskThreads: @unchecked Sendable {

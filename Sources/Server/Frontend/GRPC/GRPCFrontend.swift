@@ -2,7 +2,7 @@
 // trailers.
 import NeedletailMVCC
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 struct GRPCFrontend: Frontend {

@@ -1,5 +1,5 @@
 // The Grpc-Timeout header on the JSON gateway, and ending a call before its response.
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 extension HTTPFrontend {

@@ -3,7 +3,7 @@
 // Most reads are served within their batch, and all responses of a batch are sent together. The batch's duration is
 // therefore the handling time of each, and two clock readings suffice for all of them.
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 package struct MetricsInterceptor: Interceptor {

@@ -2,7 +2,7 @@
 // are often fast themselves, so the log of slow requests has only their victims.
 import Logging
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 import Synchronization
 

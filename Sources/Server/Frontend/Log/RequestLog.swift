@@ -2,7 +2,7 @@
 // requests.
 import Logging
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 /// The test that every call passes. It reads the kernel's coarse clock, which costs a few ns.

@@ -2,7 +2,7 @@
 // responses and change notifications. It uses no thread, socket or clock, so the apply thread, WAL replay and the
 // cluster simulator all get the same results.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 import NeedletailRaft

@@ -14,7 +14,7 @@
 //
 // Releases without clustering wrote no proposal IDs: a single member responds in log order.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 import NeedletailMessages
 

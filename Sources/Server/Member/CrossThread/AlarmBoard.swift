@@ -1,6 +1,6 @@
 // The active alarms as of the last commit, readable by all threads.
 import NeedletailMVCC
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The apply thread writes after publication and before the responses, so a client that has an alarm's response sees

@@ -1,5 +1,5 @@
 // The apply thread's reports to the core. A commit of puts wakes the consensus thread only if the core waits for it.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 final class ApplyReports: Sendable {

@@ -1,5 +1,5 @@
 // Results of the checks of /livez and /readyz, for the metrics.
-import NeedletailThreads
+import NeedletailSystem
 
 package final class HealthBoard: Sendable {
   package struct Check: Sendable {

@@ -1,6 +1,6 @@
 // Gives a replica's state to the processes that read its store locally. `SharedStatus` describes the protocol.
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 
 /// Create it before the replica's core. One thread uses it at a time.
 package final class LocalStatus {

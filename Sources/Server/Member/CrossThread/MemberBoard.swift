@@ -1,5 +1,5 @@
 // The members as of the last commit, readable by all threads.
-import NeedletailThreads
+import NeedletailSystem
 
 /// The apply thread writes after publication and before the responses, so a client that has a change's response sees
 /// its effect. Sendable: guarded by the monitor.

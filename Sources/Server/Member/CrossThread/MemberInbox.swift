@@ -2,7 +2,7 @@
 // and never blocks.
 import NeedletailMessages
 import NeedletailRaft
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package final class MemberInbox: Sendable {

@@ -1,5 +1,5 @@
 // Metrics of the traffic between this member and each peer.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package final class PeerMetrics: Sendable {

@@ -7,7 +7,7 @@
 //
 // Threads other than reactors register a closure, which the consensus thread calls.
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Why a linearizable read that has arrived may be served from the store, or that it must wait.

@@ -1,5 +1,5 @@
 // What a replica's threads share: the events for its core, and its metrics.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package final class ReplicaBoard: Sendable {

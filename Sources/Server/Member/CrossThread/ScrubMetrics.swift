@@ -1,4 +1,4 @@
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The scrub's metrics. Any thread may read them.

@@ -1,7 +1,7 @@
 // The valid authentication tokens. Members and the log hold only their digests, never the tokens themselves.
 import NeedletailMessages
 import NeedletailSnapshot
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The session of one token. Shared by the board and the reactors that have seen the token.

@@ -1,5 +1,5 @@
 // Users and roles, readable by all threads.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The apply thread writes before it publishes the commit that made the change. Sendable: guarded by the monitor. While

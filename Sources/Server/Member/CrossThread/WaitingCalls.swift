@@ -2,7 +2,7 @@
 // has not applied. Later requests on the same connection are served in the meantime.
 //
 // The reads of one ticket wait and are served as a batch. A read costs a copy of its request, but no allocation.
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 /// One call, or consecutive frames of the native protocol.

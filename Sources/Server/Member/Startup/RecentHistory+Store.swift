@@ -1,6 +1,6 @@
 // Reads a replica's last revisions from its store at a start. This reads pages, so it is not part of the replica's core.
 import NeedletailBackend
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 
 extension RecentHistory {

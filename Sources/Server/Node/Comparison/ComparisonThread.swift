@@ -6,7 +6,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 package struct ComparisonOptions: Sendable {
   /// Whether to compare at startup, before clients are served.

@@ -7,7 +7,7 @@ import Logging
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 final class DivergenceCheck {
   private static let second_ns: UInt64 = 1_000_000_000

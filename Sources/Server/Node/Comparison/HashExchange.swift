@@ -5,7 +5,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 final class HashExchange {
   typealias Hashes = [(member: UInt64, hash: HashResponse)]

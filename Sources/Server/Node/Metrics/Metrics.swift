@@ -4,7 +4,7 @@ import NeedletailFrontend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 import Synchronization
 

@@ -1,7 +1,7 @@
 // Passes established connections from other threads to the consensus thread. Those threads may outlive it, so a
 // connection that arrives after `end` is closed without a wakeup.
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 final class PeerArrivals: Sendable {

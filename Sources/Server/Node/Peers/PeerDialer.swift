@@ -4,7 +4,7 @@ import CNeedletail
 import Glibc
 import NeedletailMember
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 enum PeerDialer {

@@ -2,7 +2,7 @@
 import CNeedletail
 import Glibc
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 struct PeerHandshake {

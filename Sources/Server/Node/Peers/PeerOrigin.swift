@@ -2,7 +2,7 @@
 // name that DNS connects with the address.
 import NeedletailNames
 import NeedletailTLS
-import NeedletailThreads
+import NeedletailSystem
 
 /// Remembers accepted origins: if a lookup outlasts the peer's handshake timeout, the peer's next attempt succeeds. Rejections
 /// are not remembered, because DNS records often appear after a member has started.

@@ -2,7 +2,7 @@
 // lookups. Their number is bounded: at the limit, a new connection evicts the oldest handshake if that one is slow.
 import CNeedletail
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import NeedletailTransport
 
 final class PeerTLSAcceptor: Sendable {

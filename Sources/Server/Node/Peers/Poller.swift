@@ -2,7 +2,7 @@
 import CNeedletail
 import Glibc
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 
 /// An eventfd that wakes the poller. It stays open for as long as any thread can send it.
 final class Signal: Sendable {

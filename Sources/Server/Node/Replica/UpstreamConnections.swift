@@ -3,7 +3,7 @@ import Glibc
 import NeedletailClient
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// Used only by the upstream thread.
 final class UpstreamConnections {

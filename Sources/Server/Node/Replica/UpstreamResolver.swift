@@ -1,7 +1,7 @@
 // Resolves the upstream's URLs and loads the TLS files. Both can block, so each lookup has a thread of its own.
 import NeedletailClient
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 
 /// Used only by the upstream thread.
 struct UpstreamResolver {

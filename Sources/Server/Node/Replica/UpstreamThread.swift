@@ -3,7 +3,7 @@ import Glibc
 import Logging
 import NeedletailMember
 import NeedletailServices
-import NeedletailThreads
+import NeedletailSystem
 
 /// Sendable: other threads use the inbox; the rest belongs to the thread from `start` until `stop` has joined it.
 final class UpstreamThread: NodeDriver, ReplicaHost, @unchecked Sendable {

@@ -3,7 +3,7 @@ import Logging
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 package struct AutoCompactionOptions: Sendable {
   package enum Mode: Equatable, Sendable {

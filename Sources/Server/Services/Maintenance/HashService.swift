@@ -6,7 +6,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 package final class HashService: Service {
   /// A hash for a comparison between members is given up after this long, because its snapshot retains replaced pages.

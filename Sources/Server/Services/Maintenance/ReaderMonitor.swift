@@ -1,7 +1,7 @@
 // Monitors readers that pin an old snapshot. The pages that they hold cannot be reused, so the file grows.
 import Logging
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// One thread samples about once a second. Any thread may read the metrics.

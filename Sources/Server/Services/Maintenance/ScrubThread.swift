@@ -4,7 +4,7 @@ import Glibc
 import Logging
 import NeedletailBackend
 import NeedletailMember
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package struct ScrubOptions: Sendable {

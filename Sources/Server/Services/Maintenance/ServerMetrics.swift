@@ -1,7 +1,7 @@
 // Values for metrics and Status that need a lock to read. A thread that may block samples them about once a second, so
 // that a reactor never blocks.
 import NeedletailBackend
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 package final class ServerMetrics: Sendable {

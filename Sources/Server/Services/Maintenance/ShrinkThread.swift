@@ -5,7 +5,7 @@ import Logging
 import NeedletailBackend
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 package struct ShrinkOptions: Sendable {
   /// The longest that a Defragment request waits for the removal of compacted revisions.

@@ -13,7 +13,7 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailSnapshot
-import NeedletailThreads
+import NeedletailSystem
 
 package struct SnapshotOptions: Sendable {
   /// The maximum number of open snapshots. Each pins a reader and uses about 3 MiB.

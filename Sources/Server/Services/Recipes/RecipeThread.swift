@@ -6,7 +6,7 @@ import Logging
 import NeedletailBackend
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// Sendable: the worker and the counters are thread-safe. The rest belongs to the thread.

@@ -3,7 +3,7 @@ import COpenSSL
 import Glibc
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// Signs and verifies tokens. Sendable: OpenSSL's keys are thread-safe once created.
 package final class JWTKeys: @unchecked Sendable {

@@ -3,7 +3,7 @@
 import CXCrypt
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 final class Logins: Sendable {
   typealias Handler = @Sendable (_ status: UInt32, _ body: UnsafeRawBufferPointer) -> Void

@@ -4,7 +4,7 @@
 // "2a" gives a different hash for some non-ASCII passwords.
 import CXCrypt
 import Glibc
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMessages
 
 enum Password {

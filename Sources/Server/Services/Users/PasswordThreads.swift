@@ -1,7 +1,7 @@
 // Threads that hash passwords, in the order of a `PasswordQueue`. A hash costs about as much as ten thousand reads, so
 // a pool has only one thread per two CPUs.
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// Sendable: the monitor guards the queue. Only the caller of `start` and `stop` accesses `threads`.
 package final class PasswordThreads: Service, @unchecked Sendable {

@@ -3,7 +3,7 @@
 // A leader change can drop any one entry, and a dropped revoke leaves access behind. The client is therefore told of
 // success only after every entry has its result.
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 final class PermissionChange: Sendable {
   /// The client receives the result with the highest rank.

@@ -5,11 +5,10 @@
 // contains are skipped by their index.
 import Logging
 import NeedletailBackend
-import NeedletailBytes
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 /// The parameters of a v2 watch.

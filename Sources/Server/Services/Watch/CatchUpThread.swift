@@ -2,7 +2,7 @@
 // watchers wait. One read serves all watchers that need the same span of history.
 import NeedletailBackend
 import NeedletailMVCC
-import NeedletailThreads
+import NeedletailSystem
 
 /// A lagging watcher in a catch-up job. Sendable: the hub creates it, the catch-up thread fills it in, and the hub
 /// takes it back.

@@ -1,5 +1,5 @@
 // The events for one group of watchers, concatenated in wire format. They are encoded once and shared by reference.
-import NeedletailBytes
+import NeedletailSystem
 import NeedletailMVCC
 
 /// Sendable: one thread fills it, and it is immutable afterwards.

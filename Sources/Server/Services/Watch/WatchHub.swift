@@ -18,7 +18,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
-import NeedletailThreads
+import NeedletailSystem
 
 /// Sendable: the worker is thread-safe. The rest belongs to the thread.
 package final class WatchHub: WorkerService, @unchecked Sendable {

@@ -1,12 +1,11 @@
 // One run of a simulated replica: the server's own runner, core, applier and store, on a simulated disk.
 import NeedletailBackend
-import NeedletailBytes
 import NeedletailMVCC
 import NeedletailMember
 import NeedletailMessages
 import NeedletailServices
 import NeedletailSimulator
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 
 final class ReplicaProcess: ApplyHost {

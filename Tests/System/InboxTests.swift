@@ -1,6 +1,6 @@
 // Messages from many threads to one. None is lost or duplicated, each sender's messages keep their order, and no
 // wake-up is missed.
-import NeedletailThreads
+import NeedletailSystem
 import Synchronization
 import Testing
 
@@ -32,7 +32,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
     let inbox = Inbox<Letter>()
     let (posters, each) = (4, 100_000)
     let threads = try (0..<posters).map { poster in
-      try NeedletailThreads.Thread("poster") { for number in 0..<each { inbox.post(Letter(poster, number)) } }
+      try NeedletailSystem.Thread("poster") { for number in 0..<each { inbox.post(Letter(poster, number)) } }
     }
     var next = [Int](repeating: 0, count: posters)
     var wrong = 0
@@ -62,7 +62,7 @@ private func seconds(_ count: UInt64) -> UInt64 { monotonicNanoseconds() + count
       }
       return false
     }
-    let echo = try NeedletailThreads.Thread("echo") {
+    let echo = try NeedletailSystem.Thread("echo") {
       for round in 0..<rounds {
         guard take(there, round) else { return }
         back.post(round)

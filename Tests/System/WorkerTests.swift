@@ -1,6 +1,6 @@
 // A thread that receives messages until it is stopped.
 import Glibc
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @Suite struct WorkerTests {

@@ -1,7 +1,7 @@
 import CNeedletail
 import Testing
 
-@testable import NeedletailThreads
+@testable import NeedletailSystem
 
 struct ProcessorsTests {
   private func quota(_ list: String, _ files: [String: String]) -> Double? {

@@ -1,5 +1,5 @@
 // Locks and monitors, as their users rely on them.
-import NeedletailThreads
+import NeedletailSystem
 import Testing
 
 @Suite struct LockTests {
@@ -8,7 +8,7 @@ import Testing
     let lock = Lock()
     nonisolated(unsafe) var count = 0
     let threads = try (0..<4).map { number in
-      try NeedletailThreads.Thread("locking") {
+      try NeedletailSystem.Thread("locking") {
         for _ in 0..<20_000 {
           guarded.withLock { $0.append(number) }
           lock.lock()
@@ -27,7 +27,7 @@ import Testing
     lock.lock()
     #expect(lock.isMine)
     let seen = Guarded(true)
-    try NeedletailThreads.Thread("other") { seen.withLock { $0 = lock.isMine } }.join()
+    try NeedletailSystem.Thread("other") { seen.withLock { $0 = lock.isMine } }.join()
     #expect(!seen.withLock { $0 })
     lock.unlock()
     #expect(!lock.isMine)
@@ -38,7 +38,7 @@ import Testing
     nonisolated(unsafe) var turn = 0
     let rounds = 2_000
     let threads = try (0..<2).map { mine in
-      try NeedletailThreads.Thread("turns") {
+      try NeedletailSystem.Thread("turns") {
         for _ in 0..<rounds {
           monitor.locked {
             while turn % 2 != mine { monitor.wait() }
