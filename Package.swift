@@ -71,7 +71,7 @@ let package = Package(
     // Child processes that end with their parent.
     .target(name: "CChildren", path: "Sources/Support/Shims/CChildren"),
     // DNS queries that getaddrinfo does not offer.
-    .target(name: "CNames", path: "Sources/Support/Shims/CNames"),
+    .systemLibrary(name: "CNames", path: "Sources/Support/Shims/CNames"),
     // `make deps` installs these. With `pkgConfig`, a user of one library would be warned about the others' packages.
     .systemLibrary(name: "CUring", path: "Sources/Support/Shims/CUring"),
     .systemLibrary(name: "CYAML", path: "Sources/Support/Shims/CYAML"),
@@ -98,7 +98,9 @@ let package = Package(
     module("NeedletailWAL", dependencies: ["CNeedletail", "CUring", "NeedletailSystem"]),
 
     // Typed tables. The module is separate so that the engine needs no Foundation.
-    module("NeedletailTables", in: "Sources/Embedding", dependencies: ["CNeedletail", "NeedletailBackend"]),
+    module(
+      "NeedletailTables", in: "Sources/Embedding",
+      dependencies: ["CNeedletail", "NeedletailBackend", "NeedletailSystem"]),
 
     // Local reads: other processes read a replica's store.
     module("NeedletailLocal", in: "Sources/Embedding", dependencies: ["NeedletailBackend", "NeedletailSystem"]),
@@ -112,16 +114,17 @@ let package = Package(
     // Snapshot files. The module is separate so that embedding the engine needs neither zstd nor OpenSSL.
     module(
       "NeedletailSnapshot", in: "Sources/Embedding",
-      dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend"]),
+      dependencies: ["CNeedletail", "COpenSSL", "CZstd", "NeedletailBackend", "NeedletailSystem"]),
 
     // Name resolution: SRV records, addresses and reverse names.
-    module("NeedletailNames", in: "Sources/Support", dependencies: ["CNames"]),
+    module("NeedletailNames", in: "Sources/Support", dependencies: ["CNames", "NeedletailSystem"]),
 
     // Reads and writes etcd's bbolt files.
-    module("NeedletailBolt", in: "Sources/Programs/Formats"),
+    module("NeedletailBolt", in: "Sources/Programs/Formats", dependencies: ["NeedletailSystem"]),
 
     // Key-value pairs as text: LMDB's dumps and JSON lines.
-    module("NeedletailDumps", in: "Sources/Programs/Formats", dependencies: ["NeedletailMessages"]),
+    module(
+      "NeedletailDumps", in: "Sources/Programs/Formats", dependencies: ["NeedletailMessages", "NeedletailSystem"]),
 
     // Simulated hardware, for tests only.
     module(
@@ -130,9 +133,9 @@ let package = Package(
 
     // Consensus: a state machine without dependencies, and the runner of etcd-raft's test scripts.
     module("NeedletailRaft"),
-    module("NeedletailRaftScript", in: "Tests/Simulation", dependencies: ["NeedletailRaft"]),
+    module("NeedletailRaftScript", in: "Tests/Simulation", dependencies: ["NeedletailRaft", "NeedletailSystem"]),
     // Checks recorded histories for linearizability.
-    module("NeedletailChecker", in: "Tests/Simulation"),
+    module("NeedletailChecker", in: "Tests/Simulation", dependencies: ["NeedletailSystem"]),
 
     // Runs clusters of the production code with simulated disks, network and clocks.
     module(
@@ -147,7 +150,7 @@ let package = Package(
       "needletail-sim", in: "Tests/Simulation",
       dependencies: [
         "NeedletailChecker", "NeedletailClusterSimulator", "NeedletailRaftScript", "NeedletailSimulator",
-        external("ArgumentParser", "swift-argument-parser"),
+        "NeedletailSystem", external("ArgumentParser", "swift-argument-parser"),
       ]),
 
     // Revisions, history, ranges and transactions.
@@ -195,7 +198,7 @@ let package = Package(
     // The Swift client.
     module(
       "NeedletailClient", in: "Sources/RPC",
-      dependencies: ["CNeedletail", "NeedletailMessages", "NeedletailTLS", "NeedletailSystem"]),
+      dependencies: ["NeedletailMessages", "NeedletailTLS", "NeedletailSystem"]),
     // gRPC for needletailctl and replicas. It is separate so that the client library does not need nghttp2.
     module(
       "NeedletailGRPCClient", in: "Sources/RPC", dependencies: ["CNghttp2", "NeedletailClient", "NeedletailMessages"]),
@@ -258,7 +261,7 @@ let package = Package(
       swiftSettings: settings + [.enableExperimentalFeature("SuppressedAssociatedTypes")]),
     .target(
       name: "BenchReports",
-      dependencies: ["BenchDrivers", "CZlib", external("ArgumentParser", "swift-argument-parser")],
+      dependencies: ["BenchDrivers", "CZlib", "NeedletailSystem", external("ArgumentParser", "swift-argument-parser")],
       path: "Benchmarks/BenchReports",
       // Embedded, so that a copy of the binary needs no other files.
       resources: [.embedInCode("Page/Resources/page.css"), .embedInCode("Page/Resources/page.js")],
@@ -266,7 +269,7 @@ let package = Package(
     executable(
       "needletail-bench", in: "Benchmarks",
       dependencies: [
-        "BenchDrivers", "BenchReports", "CArguments", "NeedletailCommit", "NeedletailYAML",
+        "BenchDrivers", "BenchReports", "CArguments", "NeedletailCommit", "NeedletailSystem", "NeedletailYAML",
         external("ArgumentParser", "swift-argument-parser"),
       ]),
     executable("swift-client-bench", in: "Benchmarks", dependencies: ["NeedletailClient"]),
@@ -276,7 +279,7 @@ let package = Package(
       name: "TestSupport", dependencies: ["CUring", "NeedletailSystem", "NeedletailTransport"], path: "Tests/Support",
       exclude: ["certificates.sh"],
       swiftSettings: settings),
-    tests("System", dependencies: ["CNeedletail", "NeedletailSystem"]),
+    tests("System", dependencies: ["CNeedletail", "NeedletailSystem", "TestSupport"]),
     tests(
       "Backend",
       dependencies: [
@@ -285,7 +288,7 @@ let package = Package(
     tests(
       "Tables", dependencies: ["NeedletailBackend", "NeedletailDumps", "NeedletailTables", "TestSupport"],
       exclude: ["keys.json"]),
-    tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "TestSupport"]),
+    tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "NeedletailSystem", "TestSupport"]),
     tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
     tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),
     tests("Conformance", dependencies: ["NeedletailRaftScript", "TestSupport"], exclude: ["vectors"]),

@@ -1,4 +1,7 @@
-package struct BenchError: Error, CustomStringConvertible {
+import NeedletailSystem
+
+package struct BenchError: SystemFailure, CustomStringConvertible {
   package let description: String
   package init(_ description: String) { self.description = description }
+  package init(_ error: SystemError) { description = "cannot \(error)" }
 }

@@ -1,6 +1,7 @@
 // Writes results as CSV: one row for each result line, without histograms and time series.
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 package enum CSVExport {
   /// The fields of the run's header that each row repeats.
@@ -23,7 +24,7 @@ package enum CSVExport {
         !$0.hasSuffix("_hdr") && $0 != "conditions" && !(fields[$0] is [Any]) && !columns.contains($0)
       }
       // Restore the line's field order, which the JSON parser does not keep.
-      let places = new.map { name in (line.range(of: JSONLine.quoted(name) + ":")?.lowerBound ?? line.endIndex, name) }
+      let places = new.map { name in (line.range(of: name.jsonQuoted + ":")?.lowerBound ?? line.endIndex, name) }
       columns += places.sorted { $0 < $1 }.map(\.1)
       for (name, value) in operationCells(fields) {
         rows[rows.count - 1][name] = value

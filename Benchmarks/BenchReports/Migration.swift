@@ -1,6 +1,7 @@
 // Upgrades the result files of earlier releases as they are read, so that the reports see one schema.
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 /// A header or a result with the fields that the reports read. A field that the line states keeps its value, so the
 /// schema number is not needed. `text` is the line's JSON, and `header` is the first line of a result's run.
@@ -16,7 +17,7 @@ func upgraded(_ fields: [String: Any], text: String = "", header: [String: Any] 
     }
     // Without `labels`, only the text of `programs` has the user's order.
     let places = (line["programs"] as? [String: Any] ?? [:]).keys.compactMap { label in
-      text.range(of: JSONLine.quoted(label) + ":").map { ($0.lowerBound, label) }
+      text.range(of: label.jsonQuoted + ":").map { ($0.lowerBound, label) }
     }
     fill("labels", places.sorted { $0 < $1 }.map(\.1))
     return line

@@ -4,6 +4,7 @@ import BenchReports
 import CArguments
 import Glibc
 import NeedletailCommit
+import NeedletailSystem
 
 @main
 struct Bench: ParsableCommand {
@@ -20,7 +21,7 @@ struct Bench: ParsableCommand {
     do {
       hidePassword()
       let arguments = try RewrittenArguments(Array(CommandLine.arguments.dropFirst()))
-      for warning in arguments.warnings { printToStderr("warning: " + warning) }
+      for warning in arguments.warnings { printError("warning: " + warning) }
       main(arguments.words)
     } catch { exit(withError: ValidationError("\(error)")) }
   }

@@ -38,13 +38,3 @@ struct KeyCopies: ~Copyable {
     return UnsafeRawBufferPointer(rebasing: rest[..<key.count])
   }
 }
-
-extension [UInt8] {
-  /// `withUnsafeBytes` with a typed error. The standard library's version throws `any Error`.
-  func withBytes<R>(_ body: (UnsafeRawBufferPointer) throws(MVCCError) -> R) throws(MVCCError) -> R {
-    let result: Result<R, MVCCError> = withUnsafeBytes { bytes in
-      do throws(MVCCError) { return .success(try body(bytes)) } catch { return .failure(error) }
-    }
-    return try result.get()
-  }
-}

@@ -1,6 +1,7 @@
 // The log device for real files.
 import CNeedletail
 import Glibc
+import NeedletailSystem
 
 /// The log's directory on a real file system. File names are relative to the directory's descriptor.
 ///
@@ -49,7 +50,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
     do {
       return try RingGroupWriter(inFlight: options.groupsInFlight, signal: signal)
     } catch .unavailable(_, let code) where options.path == .auto {
-      return SerialGroupWriter(signal: signal, name: "pwritev2 (io_uring refused: \(systemMessage(code)))")
+      return SerialGroupWriter(signal: signal, name: "pwritev2 (io_uring refused: \(errnoText(code)))")
     }
   }
 
@@ -104,15 +105,7 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   }
 
   package func list() throws(WALError) -> [String] {
-    // Use a separate descriptor, because readdir moves its position and closedir closes it.
-    let descriptor = nt_openat(directoryDescriptor, ".", O_RDONLY | O_DIRECTORY, 0)
-    try check("open", ".", descriptor)
-    guard let stream = fdopendir(descriptor) else {
-      let code = errno
-      Glibc.close(descriptor)
-      throw .failed("opendir", directory, code)
-    }
-    return try readNames(stream, of: directory)
+    try File<WALError>.names(in: directory, openAs: directoryDescriptor)
   }
 
   package func create(_ name: String) throws(WALError) -> LogFile {
@@ -157,15 +150,8 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   package func read(
     _ file: LogFile, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
   ) throws(WALError) -> Int {
-    guard let base = buffer.baseAddress, offset <= UInt64(Int64.max) - UInt64(buffer.count) else { return 0 }
-    var done = 0
-    while done < buffer.count {
-      let n = nt_pread(file.descriptor, base + done, buffer.count - done, Int64(offset) + Int64(done))
-      if n < 0 { throw .failed("read", path(file.name), Int32(-n)) }
-      if n == 0 { break }
-      done += n
-    }
-    return done
+    guard offset <= UInt64(Int64.max) - UInt64(buffer.count) else { return 0 }
+    return try File<WALError>(file.descriptor, named: path(file.name)).read(into: buffer, at: Int(offset))
   }
 
   package func nextData(_ file: LogFile, from offset: UInt64) -> UInt64 {
@@ -173,15 +159,8 @@ package final class FileLogDevice: LogDevice, @unchecked Sendable {
   }
 
   package func write(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {
-    guard let base = bytes.baseAddress else { return }
-    self.written?.add(bytes.count)
-    var done = 0
-    // A short write has no error code. The next write reports the cause.
-    while done < bytes.count {
-      let written = nt_pwrite(file.descriptor, base + done, bytes.count - done, Int64(clamping: offset) + Int64(done))
-      if written <= 0 { return try checkWrite(file, offset, bytes.count, written) }
-      done += written
-    }
+    written?.add(bytes.count)
+    try File<WALError>(file.descriptor, named: path(file.name)).write(bytes, at: Int(clamping: offset))
   }
 
   package func writeDurable(_ file: LogFile, _ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(WALError) {

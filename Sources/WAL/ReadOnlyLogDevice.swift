@@ -1,6 +1,7 @@
 // Inspects a log without changing it.
 import CNeedletail
 import Glibc
+import NeedletailSystem
 
 /// A read-only view of the log's directory. Recovery on this device repairs nothing.
 ///
@@ -15,10 +16,7 @@ package final class ReadOnlyLogDevice: LogDevice {
   package let completionDescriptor: Int32 = -1
   package let maximumInFlight = 1
 
-  package func list() throws(WALError) -> [String] {
-    guard let stream = opendir(directory) else { throw .failed("opendir", directory, errno) }
-    return try readNames(stream, of: directory)
-  }
+  package func list() throws(WALError) -> [String] { try File<WALError>.names(in: directory) }
 
   package func open(_ name: String) throws(WALError) -> LogFile {
     let path = "\(directory)/\(name)"
@@ -38,15 +36,7 @@ package final class ReadOnlyLogDevice: LogDevice {
   package func read(
     _ file: LogFile, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64
   ) throws(WALError) -> Int {
-    var done = 0
-    while done < buffer.count, let base = buffer.baseAddress {
-      let count = pread(file.descriptor, base + done, buffer.count - done, off_t(clamping: offset + UInt64(done)))
-      if count < 0, errno == EINTR { continue }
-      guard count >= 0 else { throw .failed("read", file.name, errno) }
-      if count == 0 { break }
-      done += count
-    }
-    return done
+    try File<WALError>(file.descriptor, named: file.name).read(into: buffer, at: Int(clamping: offset))
   }
 
   package func nextData(_ file: LogFile, from offset: UInt64) -> UInt64 {

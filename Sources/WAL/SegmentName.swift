@@ -1,3 +1,5 @@
+import NeedletailSystem
+
 /// File names in the log's directory:
 ///   0000000000000007.wal            segment of generation 7
 ///   spare-000000000000000c          a full-size file without live data, to be renamed to a segment
@@ -19,10 +21,7 @@ func fillNumber(_ name: String) -> UInt64? {
   name.hasPrefix("fill-") && name.hasSuffix(".tmp") ? number(name.dropFirst(5).dropLast(4)) : nil
 }
 
-private func hex(_ value: UInt64) -> String {
-  let digits = String(value, radix: 16)
-  return String(repeating: "0", count: 16 - digits.utf8.count) + digits
-}
+private func hex(_ value: UInt64) -> String { zeroPadded(value, to: 16, radix: 16) }
 
 private func number(_ digits: Substring) -> UInt64? {
   guard digits.utf8.count == 16, digits.allSatisfy({ $0.isHexDigit && !$0.isUppercase }) else { return nil }

@@ -1,3 +1,5 @@
+import NeedletailSystem
+
 /// The log's errors. A failed write, sync or segment switch is latched, because the contents of the disk are then
 /// unknown. Every later call throws the same error. A group write that hits a full disk is not latched.
 package enum WALError: Error, Sendable, Equatable {
@@ -67,9 +69,9 @@ extension WALError: CustomStringConvertible {
   package var description: String {
     switch self {
     case .system(let operation, let file, let code):
-      "write-ahead log: \(operation) of \(file) failed: \(systemMessage(code))"
+      "write-ahead log: \(operation) of \(file) failed: \(errnoText(code))"
     case .noSpace(let operation, let file, let code):
-      "write-ahead log: \(operation) of \(file) failed: \(code == 28 ? "no space left on device" : systemMessage(code))"
+      "write-ahead log: \(operation) of \(file) failed: \(code == 28 ? "no space left on device" : errnoText(code))"
     case .shortWrite(let file, let offset, let wanted, let written):
       "write-ahead log: short write to \(file) at offset \(offset): \(written) of \(wanted) bytes"
     case .corrupt(let place):
@@ -96,9 +98,9 @@ extension WALError: CustomStringConvertible {
     case .invalidOptions(let why):
       "write-ahead log: \(why)"
     case .unavailable(let path, let code):
-      "write-ahead log: \(path) is not available: \(systemMessage(code))"
+      "write-ahead log: \(path) is not available: \(errnoText(code))"
     case .threadRefused(let code):
-      "write-ahead log: cannot start a thread: \(systemMessage(code)); raise the limit of threads (ulimit -u, "
+      "write-ahead log: cannot start a thread: \(errnoText(code)); raise the limit of threads (ulimit -u, "
         + "TasksMax=) or of memory"
     case .replayRefused(let why):
       "write-ahead log: replay stopped: \(why)"
@@ -107,3 +109,9 @@ extension WALError: CustomStringConvertible {
     }
   }
 }
+
+extension WALError: SystemFailure {
+  package init(_ error: SystemError) { self = .failed(error.operation, error.path, error.code) }
+}
+
+func errnoText(_ code: Int32) -> String { "\(systemMessage(code)) (errno \(code))" }

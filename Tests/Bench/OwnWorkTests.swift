@@ -67,6 +67,11 @@ extension ColdReadTests {
     #expect(ids(read, 20_000) == Array(0..<20_000) && read.skipped == 1)
     #expect(throws: BenchError.self) { try requests("\n\r\n") }
   }
+
+  @Test func aRequestsFileThatIsNotTextIsRejected() {
+    let error = #expect(throws: BenchError.self) { try requests("0\u{0}1\u{0}\n\u{0}") }
+    #expect(error?.description.contains("line 1: expected the key of a record") == true)
+  }
 }
 
 extension ColdReadTests {

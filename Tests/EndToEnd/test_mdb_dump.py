@@ -260,14 +260,15 @@ def test_trimmed_printable_dump_gets_a_warning(store: Store) -> None:
     assert store.contents() == {"": {b"k": b""}}
 
 
-def test_other_formats_are_named(store: Store, tmp_path: Path) -> None:
+def test_other_formats_are_rejected_at_their_first_line(store: Store, tmp_path: Path) -> None:
     dump = section({b"k": b"v"})
     inputs = {"gzip": gzip.compress(dump), "bzip2": bz2.compress(dump), "xz": lzma.compress(dump)}
     inputs |= {name: dump.decode().encode(name) for name in ("UTF-16", "UTF-16LE", "UTF-16BE", "UTF-32")}
     inputs |= {"trailing spaces": dump.replace(b"\n", b"  \n"), "CR alone": dump.replace(b"\n", b"\r")}
     inputs["an LMDB database file"] = (lmdb(tmp_path / "source", dump) / "data.mdb").read_bytes()
     for name, data in inputs.items():
-        assert name in error(store.load(data))
+        message = error(store.load(data))
+        assert "line 1: expected" in message and "VERSION=3" in message, name
     assert store.files() == []
 
 

@@ -294,7 +294,7 @@ extension RunningNode {
       (#"{"a":"\\","b":[{"exp":1},"}"],"exp":1300}"#, 300),
     ] as [(String, UInt64?)])
   func aJWTsRemainingLifetimeDependsOnlyOnItsTopLevelExpAndNbfClaims(_ claims: String, _ secondsLeft: UInt64?) {
-    #expect(JWTDates(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
+    #expect(JWTFields(Array(claims.utf8))?.secondsLeft(at: 1_000) == secondsLeft)
   }
 
   @Test func loadingJWTKeysRejectsEmptyOrMalformedKeysAndUnsupportedSigningMethods() {

@@ -5,6 +5,7 @@ import NeedletailBackend
 import Synchronization
 import TestSupport
 import Testing
+import NeedletailSystem
 
 @testable import NeedletailSnapshot
 
@@ -219,7 +220,7 @@ struct BackupTests {
     var calls: FileCalls {
       var calls = FileCalls()
       if fault != "short" {
-        calls.open = { [self] in fails() ? error() : Glibc.open($0, $1, 0o600) }
+        calls.open = { [self] in fails() ? error() : Glibc.open($0, $1, $2) }
         calls.sync = { [self] in fails() ? error() : fsync($0) }
         calls.rename = { [self] in fails() ? error() : Glibc.rename($0, $1) }
       }
@@ -245,7 +246,7 @@ struct BackupTests {
     var names: [Int32: String] = [:]
     var calls = FileCalls()
     calls.open = {
-      let descriptor = Glibc.open($0, $1, 0o600)
+      let descriptor = Glibc.open($0, $1, $2)
       names[descriptor] = $0
       order.append("open \($0)")
       return descriptor
@@ -401,7 +402,7 @@ struct BackupTests {
     try bytes.withUnsafeBytes { try part.write($0) }
     part.keepPartialFile()
     var calls = FileCalls()
-    calls.open = { _, _ in
+    calls.open = { _, _, _ in
       errno = EMFILE
       return -1
     }

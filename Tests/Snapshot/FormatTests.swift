@@ -185,7 +185,7 @@ struct FormatTests {
       rawBytes: frames.reduce(0) { $0 + UInt64($1.raw.count) }, fileBytes: UInt64(bytes.count + SnapshotTrailer.size))
     bytes += trailer.encodedStart()
     let digest = try Digest()
-    try bytes.withBytes { (bytes) throws(SnapshotError) in try digest.update(bytes) }
+    try digest.update(bytes)
     return bytes + (try digest.value())
   }
 

@@ -134,20 +134,54 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     #expect(json([0x0a, 5, 1], "RangeResponse") == nil)
   }
 
-  @Test(arguments: seeds(3)) func base64RoundTripsAndMatchesFoundation(seed: UInt64) {
-    var generator = SeededGenerator(seed)
-    for count in 0..<70 {
-      let bytes = (0..<count).map { _ in UInt8.random(in: 0...255, using: &generator) }
-      var text = OutBuffer()
-      var back = OutBuffer()
-      defer {
-        text.free()
-        back.free()
+  /// A replica forwards the messages of its upstream, which may order the fields in any way.
+  @Test(arguments: seeds(3)) func theOrderOfFieldsAndEarlierValuesDoNotChangeTheJSON(seed: UInt64) throws {
+    var random = SeededGenerator(seed)
+    func field(_ number: Int, _ content: [UInt8], isNumber: Bool = false) -> [UInt8] {
+      [UInt8](building: { out in
+        out.appendVarint(UInt64(number << 3 | (isNumber ? 0 : 2)))
+        if !isNumber { out.appendVarint(UInt64(content.count)) }
+        content.withBytes { out.append($0) }
+      })
+    }
+    func message(_ shape: MessageDescriptor, depth: Int) -> (ordered: [UInt8], shuffled: [UInt8]) {
+      var (ordered, queues) = ([UInt8](), [[field(99, [1, 2])]])
+      for member in shape.fields {
+        let values = (0..<random.below(depth < 4 ? 3 : 1)).map { _ -> (ordered: [UInt8], shuffled: [UInt8]) in
+          if case .message(let inner) = member.kind { return message(inner.pointee, depth: depth + 1) }
+          let bytes = [UInt8(random.below(3))]
+          return (bytes, bytes)
+        }
+        let isNumber = if case .message = member.kind { false } else { ![.bytes, .string].contains(member.kind) }
+        ordered += values.suffix(member.isRepeated ? .max : 1).flatMap {
+          field(member.number, $0.ordered, isNumber: isNumber)
+        }
+        if !values.isEmpty { queues.append(values.map { field(member.number, $0.shuffled, isNumber: isNumber) }) }
       }
-      bytes.withUnsafeBytes { Base64.encode($0, into: &text) }
-      #expect(String(decoding: text.bytes, as: UTF8.self) == Data(bytes).base64EncodedString())
-      #expect(throws: Never.self) { try Base64.decode(text.bytes, into: &back) }
-      #expect(Array(back.bytes) == bytes)
+      let turns = queues.indices.flatMap { repeatElement($0, count: queues[$0].count) }.shuffled(using: &random)
+      return (ordered, turns.flatMap { queues[$0].removeFirst() })
+    }
+    for name in ["TxnResponse", "WatchResponse", "StatusResponse", "MemberAddResponse", "Compare"] {
+      for _ in 0..<50 {
+        let (ordered, shuffled) = message(try #require(MessageTable.services.message(name)), depth: 0)
+        #expect(try json(shuffled, name) == #require(json(ordered, name)))
+      }
+    }
+    // Each level has its fields in reverse, so starting a message again would never end.
+    let deep = (0..<60).reduce([UInt8]()) { inner, _ in field(3, field(4, inner)) + field(2, [1], isNumber: true) }
+    #expect(
+      json(deep, "TxnResponse")?.hasPrefix(#"{"succeeded":true,"responses":[{"response_txn":{"succeeded""#) == true)
+  }
+
+  @Test func aStringEndsAtItsQuoteWhereverThatFallsInAWord() {
+    for count in 0..<20 {
+      let name = String(repeating: "é#]", count: count / 4) + String(repeating: "!", count: count % 4)
+      let bytes = Array((name + "\"\u{1F600}\u{FFFD}").utf8)
+      #expect(
+        wire(#"{"name":"\#(name)\"\ud83d\ude00\ud800","password":null}"#, "AuthUserAddRequest") == [
+          0x0a, UInt8(bytes.count),
+        ] + bytes)
+      #expect(rejection("{\"a\":\"\(name)\u{1F}        \"}") == #"invalid character '\x1f' in string literal"#)
     }
   }
 

@@ -237,7 +237,7 @@ private enum FullMessage {
     shape.fields.flatMap { field -> [UInt8] in
       let content: [UInt8]
       switch field.kind {
-      case .message(let place): content = bytes(MessageTable.services.messages[place])
+      case .message(let shape): content = bytes(shape.pointee)
       case .bytes, .string: content = [0x61]
       // Packed.
       case .enumeration where field.isRepeated: content = [1]

@@ -6,14 +6,15 @@ import Testing
 /// Returns each section's name, keys and values in one list.
 private func parse(_ text: String, chunk: Int = 1) throws(DumpError) -> [[UInt8]] {
   var rest = Array(text.utf8)[...]
-  var reader = DumpReader(limits: DumpReader.Limits(headerLine: 32, key: 4, value: 8)) {
+  let lines = LineReader {
     defer { rest = rest.dropFirst(chunk) }
     return Array(rest.prefix(chunk))
   }
+  var reader = DumpReader(lines, limits: DumpReader.Limits(headerLine: 32, key: 4, value: 8))
   var found: [[UInt8]] = []
   while let section = try reader.nextSection() {
     found.append(Array((section.name ?? "").utf8))
-    while try reader.nextEntry() { found += [reader.key, reader.value] }
+    while try reader.nextEntry() { found += [Array(reader.key), Array(reader.value)] }
   }
   return found
 }
@@ -34,7 +35,8 @@ private let printed = "VERSION=3\nformat=print\nHEADER=END\n"
 
   private static let invalid: [(String, String)] = [
     ("hello\n", "line 1: expected VERSION=3"),
-    ("VERSION=4\n", "line 1: unsupported version"),
+    ("VERSION=4\n", "line 1: expected VERSION=3, not"),
+    ("VERSION=3 \n", #"line 1: expected VERSION=3, not "VERSION=3 ""#),
     ("VERSION=3\nformat=json\n", "line 2: unsupported format"),
     ("VERSION=3\ndatabase=d\nduplicates=1\n", "line 3: database 'd' uses dupsort"),
     ("VERSION=3\n" + String(repeating: "x", count: 33), "line 2: the line is longer"),

@@ -142,7 +142,7 @@ private func count(_ number: some BinaryInteger) -> String {
       "WebSocket message on a streaming path": size(HTTPFrontend.messageTextMax),
       "HTTP chunk extensions": size(HTTPBodyReader.extensionBytesMax),
       "HTTP trailers": size(HTTPBodyReader.trailerBytesMax),
-      "JSON nesting depth": count(JSONScanner.depthMax),
+      "JSON nesting depth": count(JSONReader.depthMax),
       "Native requests in flight per connection": count(FrameLimits.streams),
       "Unread responses per connection": size(reactor.outputBacklog),
       "Incomplete requests and unread responses of all clients": sixteenth(ServerOptions.clientBufferBytesMax),

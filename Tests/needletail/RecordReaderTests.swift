@@ -44,6 +44,12 @@ private let dump = ["VERSION=3", "type=btree", "HEADER=END", " 61", " ", " 62", 
     }
   }
 
+  @Test func endlessInputWithoutALineBreakIsRejectedByItsStart() {
+    let reader = RecordReader { [UInt8](repeating: 0, count: 4096) }
+    let error = #expect(throws: DumpError.self) { try reader.nextRecord() }
+    #expect(error?.description.hasPrefix("line 1: expected") == true)
+  }
+
   @Test func linesAfterAVeryLongOneAreIntact() throws {
     let value = String(repeating: "v", count: 5 << 20)
     let text = #"{"key": "k", "value": "\#(value)"}\#n"# + json.joined(separator: "\n")
@@ -51,12 +57,12 @@ private let dump = ["VERSION=3", "type=btree", "HEADER=END", " 61", " ", " 62", 
   }
 
   private static let invalid: [(String, String)] = [
-    ("key,value\n", "line 1: expected '{'"),
+    ("key,value\n", #"line 1: expected {"key": "…", "value": "…"} or the VERSION=3"#),
     (json[0] + "\n" + #"{"key": "", "value": ""}"#, "line 2: the key is empty"),
-    (json[0] + "\n" + String(repeating: "x", count: 65) + "\n", "line 2: the line is longer than 64 bytes"),
-    (" [" + String(repeating: json[0], count: 2), "line 1: expected one object per line, not an array"),
-    (json[0] + "\n\0\0\0", "line 2: expected '{'"),
-    ("{\0\"\0k\0", "unknown format"),
+    (json[0] + "\n" + String(repeating: "{", count: 65) + "\n", "line 2: the line is longer than 64 bytes"),
+    (" [" + String(repeating: json[0], count: 2), "line 1: expected {"),
+    (json[0] + "\n\0\0\0", "line 2: expected {"),
+    ("{\0\"\0k\0", "line 1: expected {"),
     ((dump + dump).joined(separator: "\n"), "line 13: the dump has several databases"),
     ("VERSION=3\nformat=print\nHEADER=END\n k\n \\41\nDATA=END", "line 5: backslashes"),
   ]

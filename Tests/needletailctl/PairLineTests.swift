@@ -24,7 +24,7 @@ private func read(_ line: String) throws(PairLineError) -> (key: [UInt8], value:
 private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
   var out = OutBuffer()
   defer { out.free() }
-  PairLineReader.append((key, value), to: &out)
+  key.withBytes { key in value.withBytes { PairLineReader.append(key, $0, to: &out) } }
   return [UInt8](out.bytes)
 }
 
@@ -67,7 +67,9 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
   }
 
   @Test func aJSONLineParseErrorNamesTheColumn() {
-    #expect(throws: PairLineError(why: "expected a string", column: 21)) { try read(#"{"key":"a","value": 1}"#) }
+    #expect(throws: PairLineError(why: "the member is not a string", column: 12)) {
+      try read(#"{"key":"a","value": 1}"#)
+    }
     #expect(throws: PairLineError(why: "unknown member \"x\"", column: 2)) { try read(#"{"x":"a"}"#) }
     #expect(throws: PairLineError(why: "line is not UTF-8", column: 9)) {
       try read(Array(#"{"key":""#.utf8) + [0xFF] + Array(#"","value":""}"#.utf8))

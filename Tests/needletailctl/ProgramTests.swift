@@ -440,11 +440,11 @@ private final class Counter: @unchecked Sendable {
       #expect(try run(server, "load", "-", "--skip", "3", input: text).output == "loaded 3\n")
     }
     let broken = try run(server, "load", "-", input: "\n\n" + lines[0] + "\n\nx\n")
-    #expect(broken.output == "loaded 1\n" && broken.errors.contains("line 5: expected '{'"))
+    #expect(broken.output == "loaded 1\n" && broken.errors.contains("line 5: expected {"))
     #expect(broken.errors.contains("resume with --skip 1"))
-    #expect(try run(server, "load", "-", input: "[" + lines[0] + "]").errors.contains("one object per line"))
+    #expect(try run(server, "load", "-", input: "[" + lines[0] + "]").errors.contains("convert an array"))
     let wide = try run(server, ["load", "-"], input: Data([0xFF, 0xFE, 0x7B, 0]))
-    #expect(wide.status == 3 && wide.errors.contains("is UTF-16: save it as UTF-8"))
+    #expect(wide.status == 1 && wide.errors.contains("line 1: expected {") && wide.errors.contains("UTF-8"))
   }
 
   /// A failed command earlier in the pipeline must not erase the value.

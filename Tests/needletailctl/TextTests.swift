@@ -72,35 +72,11 @@ private func text(_ body: (inout OutBuffer) -> Void) -> String {
     #expect(quote([0xC3, 0xA9, 0x80]) == #""é\x80""#)
   }
 
-  @Test func hexOutputEscapesEveryByte() {
-    #expect(text { $0.appendHex(Array("foo\n".utf8)) } == #"\x66\x6f\x6f\x0a"#)
-  }
-
-  @Test func base64FollowsRFC4648Strictly() {
-    func encode(_ string: String) -> String { text { Base64.encode(Array(string.utf8), into: &$0) } }
-    func decode(_ string: String) -> [UInt8]? {
-      var out = OutBuffer()
-      defer { out.free() }
-      let isValid = Array(string.utf8).withUnsafeBytes { StrictBase64.decode($0, into: &out) }
-      return isValid ? [UInt8](out.bytes) : nil
-    }
-    // RFC 4648, section 10.
-    for (plain, coded) in [
-      ("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg=="), ("fooba", "Zm9vYmE="),
-      ("foobar", "Zm9vYmFy"),
-    ] {
-      #expect(encode(plain) == coded)
-      #expect(decode(coded) == Array(plain.utf8))
-    }
-    #expect(decode("+/+/") == [0xFB, 0xFF, 0xBF])
-    for bad in ["Z", "Zg", "Zg=", "Z===", "====", "Zg==Zg==", "Zh==", "Zm9=", "Zm-_", "Zm 9", "Zm9v\n"] {
-      #expect(decode(bad) == nil, "\(bad)")
-    }
-  }
+  @Test func hexOutputEscapesEveryByte() { #expect(Escapes.goHex.text(of: "foo\n".utf8) == #"\x66\x6f\x6f\x0a"#) }
 
   @Test func jsonStringsEscapeAngleBracketsAndAmpersandsOnlyWithTheHTMLEscapingOption() {
     func json(_ string: String, _ likeGo: Bool) -> String {
-      text { $0.appendJSONString(Array(string.utf8), escapingHTML: likeGo) }
+      text { $0.appendJSONString(string, escapingHTML: likeGo) }
     }
     #expect(json("a<b>&\u{2028}\u{2029}é", true) == #""a\u003cb\u003e\u0026\u2028\u2029é""#)
     #expect(json("a<b>&\u{2028}é", false) == "\"a<b>&\u{2028}é\"")

@@ -2,6 +2,7 @@
 // that. This handler reports the error and exits, where the default one aborts.
 import Glibc
 import Synchronization
+import NeedletailSystem
 
 enum UncaughtException {
   private typealias Handler = @convention(c) () -> Void
@@ -27,7 +28,7 @@ enum UncaughtException {
     // Several threads may fail at once.
     while isExiting.exchange(true, ordering: .relaxed) { sleep(1) }
     munmap(spare, spareBytes)
-    printToStderr("Error: \(BenchError.noMemory("rocksdb cannot allocate memory within `ulimit -d` or `ulimit -v`"))")
+    printError("Error: \(BenchError.noMemory("rocksdb cannot allocate memory within `ulimit -d` or `ulimit -v`"))")
     Interrupt.exit(status: 1)
   }
 }

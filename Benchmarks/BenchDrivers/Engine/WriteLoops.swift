@@ -2,6 +2,7 @@
 // back the whole store after a load, and the overwritten records after other tests. An overwrite stores the same value
 // again, so every repetition sees the same data.
 import Histogram
+import NeedletailSystem
 
 extension WriteTest {
   /// The factor by which batches shrink for values above 16 KiB. Otherwise values of 1 MiB would need 10 GiB for one
@@ -110,10 +111,10 @@ final class WriteLoop {
   }
 
   private func forEachBatch(of ids: Range<UInt64>, _ body: (Range<UInt64>) throws -> Void) rethrows {
-    var progress = ProgressLine("  " + test.name, seconds: 10)
+    let progress = ProgressLine("  " + test.name, logging_s: 10)
     for first in stride(from: ids.lowerBound, to: ids.upperBound, by: test.batch) {
       try body(first..<min(ids.upperBound, first + UInt64(test.batch)))
-      progress.show(percent(Double(first) / Double(ids.upperBound)))
+      progress.show(state: percent(Double(first) / Double(ids.upperBound)))
     }
   }
 

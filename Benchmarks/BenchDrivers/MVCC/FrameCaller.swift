@@ -39,15 +39,7 @@ final class FrameCaller {
     try send(bytes + body)
   }
 
-  private func send(_ bytes: [UInt8]) throws {
-    var sent = 0
-    while sent < bytes.count {
-      let count = bytes.withUnsafeBytes { Glibc.send(socket, $0.baseAddress.map { $0 + sent }, bytes.count - sent, 0) }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else { throw BenchError("send: \(String(cString: strerror(errno)))") }
-      sent += count
-    }
-  }
+  private func send(_ bytes: [UInt8]) throws { try File<BenchError>(socket, named: "a request").write(bytes) }
 
   private func receive() throws -> ArraySlice<UInt8> {
     try read(FrameHeader.byteCount)
@@ -63,12 +55,9 @@ final class FrameCaller {
   }
 
   private func read(_ count: Int) throws {
-    var have = 0
-    while have < count {
-      let got = response.withUnsafeMutableBytes { recv(socket, $0.baseAddress.map { $0 + have }, count - have, 0) }
-      if got < 0, errno == EINTR { continue }
-      guard got > 0 else { throw BenchError("the server closed the connection") }
-      have += got
+    let file = File<BenchError>(socket, named: "a response")
+    guard try response.withUnsafeMutableBytes({ try file.read(into: .init(rebasing: $0[..<count])) }) == count else {
+      throw BenchError("the server closed the connection")
     }
   }
 }

@@ -49,9 +49,9 @@ package final class MVCCSuite {
   package func stop() { server?.stop() }
 
   package func load() throws {
-    printToStderr("\(setup.label): \(readable(Double(records))) records to load")
+    printError("\(setup.label): \(readable(Double(records))) records to load")
     let result = try drive(.put, .everyRecord, connections: 16, depth: 64, seed: 0)
-    printToStderr("loaded, \(readable(Double(result.requests) * 1e9 / Double(result.nanoseconds))) puts/s")
+    printError("loaded, \(readable(Double(result.requests) * 1e9 / Double(result.nanoseconds))) puts/s")
   }
 
   private func drive(

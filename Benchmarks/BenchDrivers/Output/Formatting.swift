@@ -1,8 +1,6 @@
 // Numbers and text for people to read.
 import Foundation
-
-/// Ignores errors: a target's cleanup must continue when the terminal is gone.
-package func printToStderr(_ text: String) { try? FileHandle.standardError.write(contentsOf: Data((text + "\n").utf8)) }
+import NeedletailSystem
 
 /// Fixed-width text for the tables on standard error.
 package func padded(_ text: String, _ width: Int) -> String {
@@ -60,4 +58,8 @@ extension String {
     }
     return String(plain)
   }
+}
+
+extension ProgressLine {
+  func show(state: @autoclosure () -> String) { show("\(title): \(state())") }
 }

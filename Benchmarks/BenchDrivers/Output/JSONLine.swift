@@ -1,5 +1,6 @@
 // Builds one line of JSON. Its fields keep the order in which they were added.
 import Foundation
+import NeedletailSystem
 
 package struct JSONLine {
   package private(set) var text = ""
@@ -8,7 +9,7 @@ package struct JSONLine {
 
   package mutating func add(_ name: String, _ value: String) {
     begin(name)
-    text += Self.quoted(value)
+    text += value.jsonQuoted
   }
 
   package mutating func add(_ name: String, _ value: Int) {
@@ -32,11 +33,7 @@ package struct JSONLine {
     text += Self.figure(value)
   }
 
-  package mutating func add(_ name: String, hex value: UInt64) {
-    begin(name)
-    let digits = String(value, radix: 16)
-    text += "\"" + String(repeating: "0", count: 16 - digits.count) + digits + "\""
-  }
+  package mutating func add(_ name: String, hex value: UInt64) { add(name, zeroPadded(value, to: 16, radix: 16)) }
 
   package mutating func add(_ name: String, _ fields: JSONLine) {
     begin(name)
@@ -45,7 +42,7 @@ package struct JSONLine {
 
   package mutating func add(_ name: String, texts: [String]) {
     begin(name)
-    text += "[" + texts.map(Self.quoted).joined(separator: ",") + "]"
+    text += "[" + texts.map(\.jsonQuoted).joined(separator: ",") + "]"
   }
 
   package mutating func append(_ other: JSONLine) {
@@ -61,7 +58,7 @@ package struct JSONLine {
 
   private mutating func begin(_ name: String) {
     if !text.isEmpty { text += "," }
-    text += Self.quoted(name) + ":"
+    text += name.jsonQuoted + ":"
   }
 
   package static func figure(_ value: Double) -> String {
@@ -70,20 +67,5 @@ package struct JSONLine {
     while abs(value) * scale < 1000, scale < 1e6 { scale *= 10 }
     let rounded = (value * scale).rounded() / scale
     return rounded == rounded.rounded() && abs(rounded) < 1e15 ? String(Int(rounded)) : String(rounded)
-  }
-
-  package static func quoted(_ text: String) -> String {
-    var result = "\""
-    for scalar in text.unicodeScalars {
-      switch scalar {
-      case "\"": result += "\\\""
-      case "\\": result += "\\\\"
-      case _ where scalar.value < 0x20:
-        let hex = String(scalar.value, radix: 16)
-        result += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
-      default: result.unicodeScalars.append(scalar)
-      }
-    }
-    return result + "\""
   }
 }

@@ -8,17 +8,18 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailSnapshot
 import NeedletailSnapshotTools
+import NeedletailSystem
 
 final class DataFile {
   private static let recordMax = 1 << 30
 
   private let path: String
-  private let descriptor: Int32
+  private let file: File<DumpError>
   /// Nil for a pipe.
   private let size: Int?
   private let prefix: [UInt8]
   private let table: RecordTable
-  private var progress: ProgressLine
+  private let progress: ProgressLine
   private var position = 0
   /// The position at the end of the last line or dump entry. The parser buffers what it has read since.
   private var recordStart = 0
@@ -37,7 +38,10 @@ final class DataFile {
     }
     let table = file.table
     if let only = file.namespace, !file.hasSeveralNamespaces { table.removeFromKeys(file.prefix.count..<only.count) }
-    if file.progress.hasShown { printToStderr("sorting the records of \(path)") }
+    if file.progress.isShown {
+      file.progress.end()
+      printError("sorting the records of \(path)")
+    }
     try table.finish(keyLengthMax: keyLengthMax)
     guard table.entries.isEmpty else { return table }
     let limit = table.skipped > 0 ? " whose keys have at most \(keyLengthMax) bytes, which all engines can store" : ""
@@ -45,13 +49,7 @@ final class DataFile {
   }
 
   private init(_ path: String, prefix: String) throws {
-    let descriptor = path == "-" ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC)
-    var status = stat()
-    guard descriptor >= 0, fstat(descriptor, &status) == 0 else {
-      throw BenchError("cannot read the data file \(path): \(String(cString: strerror(errno)))")
-    }
-    guard status.st_mode & S_IFMT != S_IFDIR else {
-      close(descriptor)
+    guard !isDirectory(path) else {
       let files = ["member/db", "data.ntdb"].map { "\(path)/\($0)" }
       if let file = files.first(where: { access($0, F_OK) == 0 }) {
         throw BenchError("\(path) is a directory: name its database file, \(file)")
@@ -61,16 +59,14 @@ final class DataFile {
           ? "\(path) is a directory: pipe the output of `mdb_dump DIR` with --data-file -, or name its data.mdb if that is Needletail's"
           : "\(path) is a directory, not a data file: save a server's records with `needletailctl snapshot save FILE`")
     }
-    (self.path, self.descriptor, self.prefix) = (path == "-" ? "/dev/stdin" : path, descriptor, Array(prefix.utf8))
-    size = status.st_mode & S_IFMT == S_IFREG ? status.st_size : nil
-    (table, progress) = (RecordTable(prefix: prefix), ProgressLine("reading \(path)"))
+    do { file = path == "-" ? .standardInput : try File(path) } catch { throw BenchError("the data file: \(error)") }
+    (self.path, self.prefix, size) = (path == "-" ? "/dev/stdin" : path, Array(prefix.utf8), file.size)
+    (table, progress) = (RecordTable(prefix: prefix), ProgressLine("reading \(path)", logging_s: 1))
   }
 
-  deinit { close(descriptor) }
-
   private func parse() throws {
-    let reader = RecordReader(isLenient: true, lineMax: Self.recordMax, read: nextChunk)
-    let start = try reader.start()
+    let reader = RecordReader(ignoresUnknown: true, lineMax: Self.recordMax, read: nextChunk)
+    let start = try reader.start().map(Array.init) ?? []
     let (isBolt, isSnapshot, isDatabase) = (
       start.dropFirst(16).starts(with: [0xED, 0xDA, 0x0C, 0xED]), start.starts(with: "NTSNAPSH".utf8),
       start.starts(with: "NEEDLETL".utf8)
@@ -81,16 +77,13 @@ final class DataFile {
       }
       return try isBolt ? parseEtcdSnapshot() : isSnapshot ? parseSnapshot() : parseDatabase(path)
     }
-    if let explanation = ForeignFormat.explanation(start: start) {
-      throw BenchError(explanation + (explanation.contains("pipe") ? ", with --data-file -" : ""))
-    }
     try parseText(reader)
   }
 
   // MARK: Input and output
 
   private func nextChunk() throws(DumpError) -> [UInt8] {
-    let chunk = try readChunk(of: descriptor, name: "the data file")
+    let chunk = try file.readChunk()
     let count = chunk.count
     let (pending, step) = (position - recordStart, FreeMemory.checkedBytes)
     if pending / step < (pending + count) / step {
@@ -113,7 +106,8 @@ final class DataFile {
 
   private func advance(to position: Int) {
     self.position = position
-    progress.show(readable(bytes: position) + (size.map { " (\(percent(Double(position) / Double($0))))" } ?? ""))
+    progress.show(
+      state: readable(bytes: position) + (size.map { " (\(percent(Double(position) / Double($0))))" } ?? ""))
   }
 
   /// Keeps the keys of several databases apart, as `name/key`.
@@ -152,9 +146,9 @@ final class DataFile {
         } catch { throw DumpError(line: reader.line, "\(error)") }
       }
     }
-    if described > names { printToStderr("warning: \(path) lacks named databases: dump them with mdb_dump -a") }
+    if described > names { printError("warning: \(path) lacks named databases: dump them with mdb_dump -a") }
     if let line = reader.dump.ambiguousLine ?? reader.dump.trimmedLine {
-      printToStderr("warning: \(path), line \(line): backslashes or trailing spaces may be lost: dump without -p")
+      printError("warning: \(path), line \(line): backslashes or trailing spaces may be lost: dump without -p")
     }
   }
 
@@ -203,7 +197,7 @@ final class DataFile {
     for tree in try snapshot.treeNames() where enter(tree: tree, isServer: isServer) {
       try view.forEachEntry(of: tree) { key, value in
         try addStored(key, value, isServer: isServer)
-        progress.show(counted("\(table.count)", "record"))
+        progress.show(state: counted("\(table.count)", "record"))
       }
     }
     withExtendedLifetime(snapshot) {}

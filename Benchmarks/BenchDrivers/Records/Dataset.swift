@@ -1,5 +1,6 @@
 // The records that a measurement reads and writes.
 import Foundation
+import NeedletailSystem
 
 package struct Dataset: Codable, Equatable {
   package enum Source: Equatable, Codable {
@@ -59,10 +60,10 @@ package struct Dataset: Codable, Equatable {
     try FreeMemory.require(
       Int(count) * (keyPrefix.utf8.count + key(0).count + 24), for: "the keys of the shape \(shape)")
     let table = RecordTable(prefix: keyPrefix)
-    var progress = ProgressLine("generating the keys of the shape \(shape)")
+    let progress = ProgressLine("generating the keys of the shape \(shape)", logging_s: 1)
     for index in 0..<count {
       try table.add(key(index))
-      progress.show(percent(Double(index) / Double(count)))
+      progress.show(state: percent(Double(index) / Double(count)))
     }
     try table.finish()
     return table

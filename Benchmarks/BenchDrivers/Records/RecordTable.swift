@@ -1,5 +1,6 @@
 // Records in memory, in the order of their keys. A record takes its own bytes and 16 more, or 24 while sorting.
 import Glibc
+import NeedletailSystem
 
 package final class RecordTable {
   package struct Entry {
@@ -148,7 +149,7 @@ package final class RecordTable {
     }
     let bytes = (wanted - originals) * (lengths { $0.key }.mean + 36)
     try FreeMemory.require(bytes, for: "the keys of \(counted("\(wanted)", "record"))")
-    var (number, progress) = (0, ProgressLine("repeating the records"))
+    var (number, progress) = (0, ProgressLine("repeating the records", logging_s: 1))
     while count < wanted {
       number += 1
       let suffix = Array("#\(number)".utf8)
@@ -157,7 +158,7 @@ package final class RecordTable {
       }
       try Self.sample(min(wanted - count, originals), of: originals, seed: number) {
         if index[$0].key.count + suffix.count <= keyLengthMax { try addCopy(of: index[$0], suffix, among: originals) }
-        progress.show(percent(Double(count) / Double(wanted)))
+        progress.show(state: percent(Double(count) / Double(wanted)))
       }
     }
     try finish()

@@ -1,6 +1,7 @@
 // The user's requests: a file with one key per line. No message contains a key.
 import Foundation
 import NeedletailDumps
+import NeedletailSystem
 
 /// The requested records in the file's order. A key that no record has gets an ID for which `Record.isAbsent` is true.
 package final class Requests {
@@ -19,40 +20,28 @@ package final class Requests {
   /// Looks up the keys among the current records. `-` is standard input.
   init(path: String, prefix: String, keyLengthMax: Int) throws {
     (self.prefix, self.keyLengthMax) = (Array(prefix.utf8), min(keyLengthMax, Dataset.keySizeMax))
-    guard let file = fopen(path == "-" ? "/dev/stdin" : path, "re") else { throw Self.unreadable(path) }
-    defer { fclose(file) }
-    let block = try KeyBlock(capacity: 1)
-    var (line, isFirst, progress) = ([UInt8](), true, ProgressLine("reading \(path)"))
-    repeat {
-      var chunk = [UInt8](unsafeUninitializedCapacity: 1 << 16) { $1 = fread($0.baseAddress, 1, $0.count, file) }[...]
-      guard ferror(file) == 0 else { throw Self.unreadable(path) }
-      if exchange(&isFirst, with: false) {
-        if let explanation = ForeignFormat.explanation(start: Array(chunk)) {
-          throw BenchError("the requests file \(path): \(explanation)")
+    let (block, progress) = (try KeyBlock(capacity: 1), ProgressLine("reading \(path)", logging_s: 1))
+    do {
+      let file = try File<DumpError>(path == "-" ? "/dev/stdin" : path)
+      let lines = LineReader { [descriptor = file.descriptor] () throws(DumpError) in
+        try File<DumpError>(descriptor, named: "it").readChunk()
+      }
+      while let line = try lines.next(max: 64 << 20).map(Bytes.init) {
+        try add(line, block)
+        // Any bytes can be a key, so a file in another form would otherwise be measured as missing keys.
+        if lines.line == 1, table.count == absent, line.invalidUTF8 != nil || line.contains(0) {
+          throw DumpError(line: 1, "expected the key of a record, or uncompressed UTF-8 text")
         }
-        chunk.trimPrefix(LineReader.byteOrderMark)
+        progress.show(state: counted("\(table.count)", "key"))
       }
-      let parts = chunk.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-      for (index, part) in parts.enumerated() {
-        // The rest of a line that is too long is not needed to skip it.
-        line += part.prefix(self.keyLengthMax + 2 - line.count)
-        guard index < parts.count - 1 || feof(file) != 0 else { continue }
-        try add(line.last == UInt8(ascii: "\r") ? line.dropLast() : line[...], block)
-        line.removeAll(keepingCapacity: true)
-      }
-      progress.show(counted("\(table.count)", "key"))
-    } while feof(file) == 0
+    } catch let error as DumpError { throw BenchError("the requests file \(path): \(error)") }
     table.finishUnsorted()
     hash >>= 16
     guard count == 0 else { return }
     throw BenchError("the requests file \(path) has no keys of 1 to \(self.keyLengthMax) bytes; write one per line")
   }
 
-  private static func unreadable(_ path: String) -> BenchError {
-    BenchError("cannot read the requests file \(path): \(String(cString: strerror(errno)))")
-  }
-
-  private func add(_ line: ArraySlice<UInt8>, _ block: KeyBlock) throws {
+  private func add(_ line: Bytes, _ block: KeyBlock) throws {
     if line.isEmpty { return }
     guard prefix.count + line.count <= keyLengthMax else { return skipped += 1 }
     try (prefix + line).withUnsafeBytes { key in

@@ -9,7 +9,7 @@ struct ConnectionError: Error, CustomStringConvertible {
   let description: String
 
   init(_ description: String) { self.description = description }
-  init(call: String) { description = "\(call): \(String(cString: strerror(errno)))" }
+  init(call: String) { description = "\(call): \(systemMessage(errno))" }
 }
 
 final class Channel {

@@ -116,7 +116,7 @@ final class LoadClient<Wire: ServerWire> {
     let wanted = EPOLLIN.rawValue | (links[number].awaitsWritable ? EPOLLOUT.rawValue : 0)
     var event = epoll_event(events: wanted, data: epoll_data_t(u64: UInt64(number)))
     guard epoll_ctl(poll, operation, links[number].connection.channel.socket, &event) == 0 else {
-      throw BenchError("epoll_ctl: \(String(cString: strerror(errno)))")
+      throw BenchError("epoll_ctl: \(systemMessage(errno))")
     }
   }
 
@@ -126,7 +126,7 @@ final class LoadClient<Wire: ServerWire> {
   @inline(__always)
   func wait(nanoseconds pause: UInt64, _ done: Completion) throws -> Bool {
     let ready = readyEvents(within: pause)
-    if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(String(cString: strerror(errno)))") }
+    if ready < 0, errno != EINTR { throw BenchError("epoll_wait: \(systemMessage(errno))") }
     for i in 0..<max(0, Int(ready)) {
       let number = Int(events[i].data.u64)
       links[number].connection.channel.exchangeEmptyBuffers(with: &spare)

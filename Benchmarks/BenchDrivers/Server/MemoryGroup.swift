@@ -1,5 +1,6 @@
 // A cgroup with a memory limit, which also bounds the page cache of its processes.
 import Foundation
+import NeedletailSystem
 
 /// A server did not start within its memory limit.
 package struct OutOfMemory: Error, CustomStringConvertible {
@@ -33,7 +34,7 @@ package final class MemoryGroup {
     interrupt = Interrupt.add { Self.remove(path) }
     let limit = path + (Self.isVersion2 ? "/memory.max" : "/memory.limit_in_bytes")
     guard mkdir(path, 0o755) == 0, Self.write("\(bytes)", to: limit) else {
-      throw BenchError("cannot create the cgroup \(path): \(String(cString: strerror(errno))); 'memory' needs root")
+      throw BenchError("cannot create the cgroup \(path): \(systemMessage(errno)); 'memory' needs root")
     }
   }
 
@@ -55,7 +56,7 @@ package final class MemoryGroup {
   /// Moves this process into the group until the group is released. Only memory that it touches from now on counts.
   package func join() throws {
     guard Self.write("\(getpid())", to: path + "/cgroup.procs") else {
-      throw BenchError("cannot join the cgroup \(path): \(String(cString: strerror(errno)))")
+      throw BenchError("cannot join the cgroup \(path): \(systemMessage(errno))")
     }
   }
 
@@ -72,9 +73,6 @@ package final class MemoryGroup {
   }
 
   private static func write(_ text: String, to path: String) -> Bool {
-    let descriptor = open(path, O_WRONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return false }
-    defer { close(descriptor) }
-    return Glibc.write(descriptor, text, text.utf8.count) > 0
+    (try? File<SystemError>(path, O_WRONLY).write(text.utf8)) != nil
   }
 }

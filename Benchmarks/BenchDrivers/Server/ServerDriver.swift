@@ -1,5 +1,6 @@
 // Runs the client threads of one measurement, in the measured server's protocol.
 import Foundation
+import NeedletailSystem
 
 package final class ServerDriver {
   private static let attemptsMax = 3
@@ -66,7 +67,7 @@ package final class ServerDriver {
         measurement.restart_ns = restart_ns
         return measurement
       }
-      printToStderr("\(server.label): the leader changed during a measurement, which is rejected")
+      printError("\(server.label): the leader changed during a measurement, which is rejected")
     }
     throw BenchError(
       "\(server.label), \(load.name): the leader changed in each of \(Self.attemptsMax) attempts. Lower the load, or raise "

@@ -1,6 +1,7 @@
 // The servers that the benchmark knows, and the settings of one configuration.
 import Foundation
 import NeedletailTLS
+import NeedletailSystem
 
 package enum ServerName: String, CaseIterable {
   case needletail

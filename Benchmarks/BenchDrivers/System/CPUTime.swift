@@ -44,7 +44,7 @@ package enum CPUTime {
   private static func ofKernelThreads() -> UInt64 {
     let names = (try? FileManager.default.contentsOfDirectory(atPath: "/proc")) ?? []
     return names.compactMap { Int32($0) }.reduce(0) { sum, process in
-      let isKernel = ControlGroup.text("/proc/\(process)/stat").map(isKernelThread) ?? false
+      let isKernel = shortText(at: "/proc/\(process)/stat").map(isKernelThread) ?? false
       return sum + (isKernel ? of(process: process) ?? 0 : 0)
     }
   }

@@ -17,7 +17,7 @@ package struct FreeMemory: Equatable {
     (self.source, bytes) = (source, limit - used - min(limit / 5, 64 << 20))
   }
 
-  package static var all: [FreeMemory] { virtual + resident(in: ControlGroup.all(of: "memory"), ControlGroup.text) }
+  package static var all: [FreeMemory] { virtual + resident(in: ControlGroup.all(of: "memory"), shortText) }
 
   /// The limits that also count memory that is never touched. Reads no file if there are none.
   package static var virtual: [FreeMemory] {
@@ -27,7 +27,7 @@ package struct FreeMemory: Equatable {
       guard getrlimit(__rlimit_resource_t(resource.rawValue), &limit) == 0, let bytes = Int(exactly: limit.rlim_cur)
       else { return nil }
       return FreeMemory(
-        source, limit: bytes, used: (number(field, in: ControlGroup.text("/proc/self/status")) ?? 0) << 10)
+        source, limit: bytes, used: (number(field, in: shortText(at: "/proc/self/status")) ?? 0) << 10)
     }
   }
 

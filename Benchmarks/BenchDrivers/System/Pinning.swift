@@ -21,7 +21,7 @@ package struct Pinning: CustomStringConvertible {
   }
 
   private static func siblings(of processor: Int) -> String? {
-    ControlGroup.text("/sys/devices/system/cpu/cpu\(processor)/topology/thread_siblings_list")
+    shortText(at: "/sys/devices/system/cpu/cpu\(processor)/topology/thread_siblings_list")
   }
 
   /// The number of CPUs that the calling thread may use.

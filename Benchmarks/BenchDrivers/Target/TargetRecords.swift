@@ -1,6 +1,7 @@
 // The benchmark's records on a target. The prefix is checked before the first put, and the records are always deleted.
 import Foundation
 import Synchronization
+import NeedletailSystem
 
 package final class TargetRecords: Sendable {
   /// Its clients pass through `gate`.
@@ -33,11 +34,11 @@ package final class TargetRecords: Sendable {
   /// Runs `body` and deletes the records afterwards, also after an error or a signal.
   package func removing(after body: () throws -> Void) throws {
     let interrupt = Interrupt.add { [self] in
-      do { try remove() } catch { printToStderr("Error: \(error)") }
+      do { try remove() } catch { printError("Error: \(error)") }
     }
     defer { Interrupt.cancel(interrupt) }
     do { try body() } catch {
-      do { try remove() } catch { printToStderr("Error: \(error)") }
+      do { try remove() } catch { printError("Error: \(error)") }
       throw error
     }
     try remove()
@@ -52,11 +53,11 @@ package final class TargetRecords: Sendable {
       gate.close()
       // Records are loaded in order, so an interrupted load has written only the first ones.
       let written = min(count, UInt64(gate.admittedPuts))
-      printToStderr("\(server.label): deleting \(written) records")
+      printError("\(server.label): deleting \(written) records")
       do { try delete(written) } catch {
         throw BenchError("\(server.label): cleanup failed: \(error); delete the keys under \(prefix) yourself")
       }
-      printToStderr("\(server.label): the benchmark's records were deleted")
+      printError("\(server.label): the benchmark's records were deleted")
     }
   }
 

@@ -30,14 +30,7 @@ private final class WatchSocket {
 
   func send(_ bytes: [UInt8]) throws {
     var sent = 0
-    while sent < bytes.count {
-      let count = bytes.withUnsafeBytes { buffer -> Int in
-        guard let base = buffer.baseAddress else { return 0 }
-        return Glibc.send(descriptor, base + sent, bytes.count - sent, Int32(MSG_NOSIGNAL))
-      }
-      if count < 0, errno != EINTR { throw BenchError("send: \(String(cString: strerror(errno)))") }
-      sent += max(0, count)
-    }
+    while sent < bytes.count { sent += try bytes[sent...].withUnsafeBytes(Socket(descriptor: descriptor).send) }
   }
 
   /// Waits for bytes, then passes each complete frame to `body`.

@@ -2,6 +2,7 @@
 import ArgumentParser
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 struct ResultTable {
   enum Format: String, CaseIterable, ExpressibleByArgument {
@@ -63,11 +64,11 @@ struct ResultTable {
       let start = [Self.markdown(heading), ""] + opening
       print((start + markdown + notes.map { "\n" + Self.markdown($0) }).joined(separator: "\n"))
     case .json:
-      let list = notes.map(JSONLine.quoted).joined(separator: ",")
-      print("{\"results\":[\n\(json)\n],\"notes\":[\(list)],\"heading\":\(JSONLine.quoted(heading))}")
+      let list = notes.map(\.jsonQuoted).joined(separator: ",")
+      print("{\"results\":[\n\(json)\n],\"notes\":[\(list)],\"heading\":\(heading.jsonQuoted)}")
     case .csv:
       print(csv)
-      printToStderr(([heading] + notes).joined(separator: "\n"))
+      printError(([heading] + notes).joined(separator: "\n"))
     }
   }
 

@@ -2,6 +2,7 @@
 import ArgumentParser
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 struct MatrixCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
@@ -57,7 +58,7 @@ struct MatrixCommand: ParsableCommand {
     do { asked = try adjusted(Matrix(yaml: text, name: name, directory: directory, flags: settings), settings) } catch {
       throw BenchError("\(matrix ?? name): \(error)")
     }
-    for warning in asked.warnings { printToStderr("warning: \(matrix ?? name): \(warning)") }
+    for warning in asked.warnings { printError("warning: \(matrix ?? name): \(warning)") }
     let suite = try suite(asked)
     if dryRun {
       Swift.print(asked.question.isEmpty ? asked.name : "\(asked.name): \(asked.question)")
@@ -65,7 +66,7 @@ struct MatrixCommand: ParsableCommand {
     }
     try suite.checkBudget()
     if dryRun { return }
-    printToStderr("\(asked.name): about \(readable(seconds: suite.plan.seconds))")
+    printError("\(asked.name): about \(readable(seconds: suite.plan.seconds))")
     try MatrixRun(options: options, resumes: resume, settings: settingsHash(suite)).run(suite)
   }
 
@@ -98,7 +99,7 @@ struct MatrixCommand: ParsableCommand {
       let servers = try matrix.servers.flatMap { setup in
         do { return try options.programs.serversUnderTest([setup]) } catch {
           if setup.base.isNeedletailSystem || setup.program != nil { throw error }
-          printToStderr("\(setup.label) is skipped: \(error)")
+          printError("\(setup.label) is skipped: \(error)")
           return []
         }
       }

@@ -4,6 +4,7 @@ import BenchDrivers
 import BenchReports
 import Foundation
 import Glibc
+import NeedletailSystem
 
 final class Output {
   private let descriptor: Int32
@@ -48,7 +49,7 @@ final class Output {
       interrupt = Interrupt.add { Output.leave(target, advice()) }
     }
     guard descriptor >= 0 else {
-      let reason = String(cString: strerror(errno))
+      let reason = systemMessage(errno)
       Interrupt.cancel(interrupt)
       throw BenchError("cannot write \(path): \(reason)")
     }
@@ -61,9 +62,7 @@ final class Output {
 
   /// The path with symbolic links resolved, and the partial file that will replace it.
   static func target(_ path: String) -> (partial: String, path: String) {
-    let resolved = realpath(path, nil)
-    defer { free(resolved) }
-    let final = resolved.map { String(cString: $0) } ?? path
+    let final = resolvedPath(path) ?? path
     return (final + ".partial", final)
   }
 
@@ -80,7 +79,7 @@ final class Output {
     guard let target else { return }
     defer { if table { writeTable(target.path) } }
     guard rename(target.partial, target.path) == 0 else {
-      throw BenchError("cannot write \(target.path): \(String(cString: strerror(errno)))")
+      throw BenchError("cannot write \(target.path): \(systemMessage(errno))")
     }
   }
 
@@ -92,8 +91,7 @@ final class Output {
 
   private static func stop() {
     lock.lock()
-    _ = write(
-      "\nInterrupted. The result lines so far are complete. Use --out FILE to save results.\n", STDERR_FILENO)
+    printError("\nInterrupted. The result lines so far are complete. Use --out FILE to save results.")
   }
 
   /// Handles an interrupt. The partial file gets the final name, unless an earlier result file has that name.
@@ -102,13 +100,13 @@ final class Output {
     var status = stat()
     if stat(target.partial, &status) == 0, status.st_size == 0 {
       unlink(target.partial)
-      _ = write("\nInterrupted before anything was measured.\n", STDERR_FILENO)
+      printError("\nInterrupted before anything was measured.")
       return
     }
     let finalFileExists = access(target.path, F_OK) == 0
     let isMoved = !finalFileExists && rename(target.partial, target.path) == 0
     let place = isMoved ? target.path : target.partial
-    _ = write("\nInterrupted. The partial results are in \(place).\n\(advice)\n", STDERR_FILENO)
+    printError("\nInterrupted. The partial results are in \(place).\n\(advice)")
   }
 
   /// Held while a line is written. An interrupt takes it and never releases it, so that no line is truncated.
@@ -126,25 +124,13 @@ final class Output {
     order += 1
     if target == nil { copy += line.line + "\n" }
     Self.lock.lock()
-    let isWritten = Self.write(line.line + "\n", descriptor)
-    let code = errno
-    Self.lock.unlock()
-    if isWritten { return }
-    // Exit with the status of a process that SIGPIPE killed.
-    if code == EPIPE { throw ExitCode(128 + SIGPIPE) }
-    throw BenchError("cannot write results: \(String(cString: strerror(code)))")
-  }
-
-  func progress(_ text: String) { _ = Self.write(text + "\n", STDERR_FILENO) }
-
-  private static func write(_ text: String, _ descriptor: Int32) -> Bool {
-    var rest = Array(text.utf8)[...]
-    while !rest.isEmpty {
-      let written = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-      if written < 0 && errno == EINTR { continue }
-      if written <= 0 { return false }
-      rest = rest.dropFirst(written)
+    defer { Self.lock.unlock() }
+    do { try File<SystemError>(descriptor).write((line.line + "\n").utf8) } catch {
+      // Exit with the status of a process that SIGPIPE killed.
+      if error.code == EPIPE { throw ExitCode(128 + SIGPIPE) }
+      throw BenchError("cannot write results: \(error.reason)")
     }
-    return true
   }
+
+  func progress(_ text: String) { printError(text) }
 }

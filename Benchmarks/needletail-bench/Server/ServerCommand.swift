@@ -2,6 +2,7 @@
 import ArgumentParser
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 struct ServerCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
@@ -97,13 +98,13 @@ struct ServerCommand: ParsableCommand {
 
   func run() throws {
     let matrix = try matrix()
-    for warning in matrix.warnings { printToStderr("warning: " + warning) }
+    for warning in matrix.warnings { printError("warning: " + warning) }
     if hasDefaultServers, suitsRedis, !matrix.servers.contains(where: { $0.base == .redis }) {
-      printToStderr("redis-server is not installed: skipped")
+      printError("redis-server is not installed: skipped")
     }
     if !flags.target.isEmpty, loads == nil {
       let most = matrix.loads.map { $0.connections[0] * ($0.depth?[0] ?? 1) }.max() ?? 0
-      printToStderr(
+      printError(
         "warning: the default loads keep up to \(grouped("\(most)")) requests in flight, which can overload the target; "
           + "for a production cluster, start with --loads 1x1,8x1")
     }

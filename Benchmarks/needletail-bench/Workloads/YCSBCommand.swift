@@ -2,6 +2,7 @@
 import ArgumentParser
 import BenchDrivers
 import Foundation
+import NeedletailSystem
 
 struct YCSBCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
@@ -126,12 +127,12 @@ struct YCSBCommand: ParsableCommand {
   func run() throws {
     guard !isTimed else {
       let matrix = try timedMatrix()
-      for warning in matrix.warnings { printToStderr("warning: " + warning) }
+      for warning in matrix.warnings { printError("warning: " + warning) }
       return try matrix.runServers(options)
     }
     var counted = try countedMatrix(
       engines == nil && with.isEmpty ? parsedEngines().withoutMissingEngines() : parsedEngines())
-    for warning in counted.matrix.warnings { printToStderr("warning: " + warning) }
+    for warning in counted.matrix.warnings { printError("warning: " + warning) }
     counted.serversUnderTest = try options.programs.serversUnderTest(
       parsedServers().flatMap { try $0.variants(flags.settings) })
     guard !counted.serversUnderTest.contains(where: { $0.setup.base == .needletailLocal }) else {

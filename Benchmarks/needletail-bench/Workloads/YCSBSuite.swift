@@ -1,6 +1,7 @@
 // The steps that run YCSB's workloads on engines and servers, which all have the same records.
 import BenchDrivers
 import Histogram
+import NeedletailSystem
 
 final class YCSBSuite {
   private let targets: [YCSBTarget]
@@ -19,10 +20,10 @@ final class YCSBSuite {
 
   func load(for workloads: [YCSBWorkload]) throws {
     for target in targets {
-      printToStderr("\(target.label): \(readable(Double(records.count))) records to load")
+      printError("\(target.label): \(readable(Double(records.count))) records to load")
       try target.load(records, 0..<records.count)
       if !target.canScan, workloads.contains(where: \.scans) {
-        printToStderr("\(target.label): has no key order; workloads with scans are skipped")
+        printError("\(target.label): has no key order; workloads with scans are skipped")
       }
     }
   }

@@ -58,13 +58,13 @@ private func isJSON(_ text: [UInt8]) -> Bool {
 }
 
 private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], DumpError> {
-  var reader = DumpReader(read: source(text, chunkSize))
+  var reader = DumpReader(LineReader(read: source(text, chunkSize)))
   reader.acceptsAllKinds = true
   var sections: [DumpSection] = []
   do {
     while let header = try reader.nextSection() {
       var section = DumpSection(name: header.name.map { Array($0.utf8) }, kind: header.kind)
-      while try reader.nextEntry() { section.entries.append(.init(key: reader.key, value: reader.value)) }
+      while try reader.nextEntry() { section.entries.append(.init(key: Array(reader.key), value: Array(reader.value))) }
       sections.append(section)
     }
   } catch {
@@ -92,7 +92,7 @@ private func importing(_ sections: [DumpSection], into before: Contents) -> Cont
     guard hasValidIntegers(contents[tree, default: [:]].compactMap { kind.decode($0) }, kind) else { return nil }
   }
   guard hasUnnamed || before[unnamed] != nil else { return contents }
-  for name in names where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
+  for name in names where contents[unnamed]?[name]?.withUnsafeBytes(DumpFormat.isDatabaseRecord) == true {
     contents[unnamed]?[name] = nil
   }
   return contents
@@ -136,7 +136,7 @@ private func checkRoundTrip(_ database: Database, _ contents: Contents, _ encodi
   let copied = try copy.allContents()
   var expected = contents
   for name in contents.keys.filter({ $0 != unnamed }).map({ Array($0.prefix { $0 != 0 }) })
-  where contents[unnamed]?[name].map(DumpFormat.isDatabaseRecord) == true {
+  where contents[unnamed]?[name]?.withUnsafeBytes(DumpFormat.isDatabaseRecord) == true {
     expected[unnamed]?[name] = nil
   }
   precondition(copied == expected, "export and import have changed the contents")

@@ -79,12 +79,12 @@ enum HTTPClient {
 
   private static func value(_ field: MessageField, _ input: inout Input, _ depth: Int) -> String {
     switch field.kind {
-    case .message(let place):
-      return depth < 6 ? json(MessageTable.services.messages[place], &input, depth: depth + 1) : "{}"
+    case .message(let shape):
+      return depth < 6 ? json(shape.pointee, &input, depth: depth + 1) : "{}"
     case .bytes, .string: return texts[Int(input.byte()) % texts.count]
     case .bool: return input.byte() & 1 == 0 ? "true" : "false"
-    case .enumeration(let place):
-      let names = MessageTable.services.enums[place].names
+    case .enumeration(let shape):
+      let names = shape.pointee.names
       if input.byte() & 1 == 0 { return "\"\(names[Int(input.byte()) % names.count])\"" }
     case .int64, .uint64, .uint32: break
     }

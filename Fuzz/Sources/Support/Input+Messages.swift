@@ -35,8 +35,8 @@ extension Input {
   private mutating func append(_ field: MessageField, to out: inout [UInt8], _ depth: Int) {
     switch field.kind {
     case .bytes, .string: Input.append(field.number, anyBytes(), to: &out)
-    case .message(let place):
-      let body = depth < 6 ? message(MessageTable.services.messages[place], depth: depth + 1) : []
+    case .message(let shape):
+      let body = depth < 6 ? message(shape.pointee, depth: depth + 1) : []
       Input.append(field.number, body, to: &out)
     case .bool: Input.append(field.number, UInt64(byte() & 1), to: &out)
     case .enumeration: Input.append(field.number, byte() > 240 ? anyNumber() : UInt64(byte() & 7), to: &out)

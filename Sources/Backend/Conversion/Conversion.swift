@@ -12,6 +12,7 @@
 
 import CNeedletail
 import Glibc
+import NeedletailSystem
 
 /// What an open has found that converted its file for good.
 package struct ConversionReport: Sendable, Equatable {
@@ -30,12 +31,9 @@ struct ConversionSystem: Sendable {
   var rename: @Sendable (String, String) -> Int32 = { NeedletailBackend.rename($0, $1) }
 
   var syncDirectory: @Sendable (_ file: String) throws(DatabaseError) -> Void = { (file) throws(DatabaseError) in
-    try NeedletailBackend.syncDirectory(of: file)
+    try File<DatabaseError>.syncName(of: file)
   }
-  /// Not /tmp, which is often in memory.
-  var temporaryDirectory: @Sendable () -> String = {
-    getenv("TMPDIR").flatMap { $0.pointee == 0 ? nil : String(systemPath: $0) } ?? "/var/tmp"
-  }
+  var temporaryDirectory: @Sendable () -> String = NeedletailSystem.temporaryDirectory
 }
 
 enum Conversion {
@@ -55,14 +53,14 @@ enum Conversion {
     try lock.enterGate(.shared, path: path)
     lock.leaveGate()
     guard !mode.isReadOnly, !mutant(.freshCopyTrusted) else { return }
-    do { try options.conversionSystem.syncDirectory(try resolvedPath(path)) } catch .io(_, EACCES, _) {
+    do { try options.conversionSystem.syncDirectory(try requireResolved(path)) } catch .io(_, EACCES, _) {
       // Another user has converted the file. This one may not read the directory, and could otherwise never write.
     }
   }
 
   /// Nil if another file has taken the path meanwhile. `old` must have a writer's locks.
   static func replace(_ old: OldDatabase, _ options: DatabaseOptions) throws(DatabaseError) -> ConversionReport? {
-    let (path, system) = (try resolvedPath(old.path), options.conversionSystem)
+    let (path, system) = (try requireResolved(old.path), options.conversionSystem)
     let temporary = path + ".converting"
     func check(_ result: Int32, _ step: @autoclosure () -> String) throws(DatabaseError) {
       let code = errno

@@ -3,6 +3,7 @@
 
 import CNeedletail
 import Glibc
+import NeedletailSystem
 
 /// The old file behind a reader's copy, for `PathWatch`.
 struct CopiedFile {
@@ -66,9 +67,7 @@ struct CopiedFile {
 
   /// False if the file cannot be opened.
   private static func withFile(_ path: String, _ test: (Int32) -> Bool) -> Bool {
-    let descriptor = NeedletailBackend.open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
-    guard descriptor >= 0 else { return false }
-    defer { close(descriptor) }
-    return test(descriptor)
+    guard let file = try? File<SystemError>(path, O_RDONLY | O_NONBLOCK) else { return false }
+    return test(file.descriptor)
   }
 }

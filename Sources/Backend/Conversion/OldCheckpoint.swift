@@ -15,19 +15,14 @@
 
 import CNeedletail
 import Glibc
+import NeedletailSystem
 
 /// Fills `bytes` from a file. Returns false if the file is shorter.
 func readFully(_ descriptor: Int32, _ bytes: UnsafeMutableRawPointer, count: Int, at offset: Int) throws(DatabaseError)
   -> Bool
 {
-  var done = 0
-  while done < count {
-    let length = nt_pread(descriptor, bytes + done, count - done, Int64(offset + done))
-    guard length >= 0 else { throw .io(operation: "pread", errno: Int32(-length), offset: UInt64(offset + done)) }
-    if length == 0 { return false }
-    done += length
-  }
-  return true
+  try File<DatabaseError>(descriptor, named: "the old file").read(into: .init(start: bytes, count: count), at: offset)
+    == count
 }
 
 /// The bytes of a meta page. Every version has the first 16 and the checksum.

@@ -1,4 +1,5 @@
 // The engine's errors. Invalid input and corrupt files cause one of these, never a trap.
+import NeedletailSystem
 
 /// The kind of corruption found in a page or a file.
 @nonexhaustive public enum CorruptionReason: String, Sendable, Equatable {

@@ -1,6 +1,7 @@
 // The options of `Database.open`.
 
 import Glibc
+import NeedletailSystem
 
 /// Options for opening a database. The defaults suit a local file system.
 public struct DatabaseOptions: Sendable {

@@ -2,6 +2,7 @@
 // complete and durable.
 
 import Glibc
+import NeedletailSystem
 
 /// Used by one thread. Releasing it without `finish` removes the temporary file.
 package final class NewDatabase {
@@ -63,7 +64,7 @@ package final class NewDatabase {
     database.close()
     isOpen = false
     defer { unlink(temporaryPath) }
-    try Self.publish(temporaryPath, as: path)
+    try File<DatabaseError>.publish(temporaryPath, as: path)
   }
 
   @inline(__always) private func openBatch() throws(DatabaseError) -> WriteBatch {
@@ -76,30 +77,6 @@ package final class NewDatabase {
 
   private func commit() throws(DatabaseError) {
     if batchedBytes.take() != nil { try database.commitBatch(nil) }
-  }
-
-  /// Durably renames a complete file. Throws `io` with EEXIST instead of replacing a file that has appeared meanwhile.
-  package static func publish(_ temporary: String, as path: String) throws(DatabaseError) {
-    func check(_ isDone: Bool, _ operation: String) throws(DatabaseError) {
-      let code = errno
-      if !isDone { throw .io(operation: "\(operation) \(path)", errno: code, offset: 0) }
-    }
-    let descriptor = open(temporary, O_RDONLY | O_CLOEXEC)
-    try check(descriptor >= 0, "open")
-    defer { close(descriptor) }
-    try check(fsync(descriptor) == 0, "sync")
-    if link(temporary.systemBytes, path.systemBytes) == 0 {
-      unlink(temporary)
-    } else {
-      // FAT, SMB and many FUSE file systems have no hard links. There, only the next check protects another file.
-      try check([EPERM, ENOTSUP, ENOSYS].contains(errno), "create")
-      var status = stat()
-      guard lstat(path.systemBytes, &status) != 0 else {
-        throw .io(operation: "create \(path)", errno: EEXIST, offset: 0)
-      }
-      try check(rename(temporary, path) == 0, "create")
-    }
-    try syncDirectory(of: path)
   }
 }
 

@@ -1,4 +1,5 @@
 // Prints a page. It reports corruption and trusts no field, so it works on any bytes.
+import NeedletailSystem
 
 package struct PageDump {
   private let page: UnsafeRawPointer
@@ -67,10 +68,7 @@ package struct PageDump {
 
   private func hex(_ value: UInt32) -> String { Self.hex(value) }
 
-  fileprivate static func hex(_ value: UInt32) -> String {
-    let digits = String(value, radix: 16)
-    return String(repeating: "0", count: 8 - digits.count) + digits
-  }
+  fileprivate static func hex(_ value: UInt32) -> String { zeroPadded(value, to: 8, radix: 16) }
 
   // MARK: Leaves
 
@@ -176,10 +174,7 @@ package struct PageDump {
 
   private mutating func dumpStart() {
     for row in stride(from: 0, to: showsAll ? pageSize : 256, by: 16) {
-      let digits = (row..<row + 16).map { byte in
-        let text = String(page.byte(byte), radix: 16)
-        return text.count == 1 ? "0" + text : text
-      }
+      let digits = (row..<row + 16).map { zeroPadded(page.byte($0), to: 2, radix: 16) }
       line("  \(hex(UInt32(row)).suffix(4))  \(digits.joined(separator: " "))")
     }
     if !showsAll { line("  … (\(pageSize) bytes)") }
@@ -189,30 +184,15 @@ package struct PageDump {
   private func show(_ start: UnsafeRawPointer, _ count: Int) -> String {
     let shown = showsAll ? count : min(count, Self.shownMax)
     let bytes = UnsafeRawBufferPointer(start: start, count: shown)
-    let text = isHex ? Self.digits(bytes) : Self.quoted(bytes)
+    let text = isHex ? Escapes.hex.text(of: bytes) : Self.quoted(bytes)
     return shown < count ? "\(text)… (\(count) bytes)" : text
   }
 
-  package static func digits(_ bytes: UnsafeRawBufferPointer) -> String {
-    bytes.reduce(into: "") { text, byte in
-      if byte < 16 { text += "0" }
-      text += String(byte, radix: 16)
-    }
+  private static let escapes = Escapes { byte in
+    Escapes.printable(byte).map { #""\"#.contains($0) ? "\\\($0)" : "\($0)" } ?? #"\x"# + Escapes.digits(byte)
   }
 
-  package static func quoted(_ bytes: UnsafeRawBufferPointer) -> String {
-    var text = "\""
-    for byte in bytes {
-      switch byte {
-      case UInt8(ascii: "\""), UInt8(ascii: "\\"):
-        text += "\\"
-        text.unicodeScalars.append(Unicode.Scalar(byte))
-      case 0x20..<0x7F: text.unicodeScalars.append(Unicode.Scalar(byte))
-      default: text += byte < 16 ? "\\x0" + String(byte, radix: 16) : "\\x" + String(byte, radix: 16)
-      }
-    }
-    return text + "\""
-  }
+  fileprivate static func quoted(_ bytes: some Sequence<UInt8>) -> String { "\"\(escapes.text(of: bytes))\"" }
 }
 
 /// A meta page as text.
@@ -232,7 +212,7 @@ package enum MetaDump {
     text += "  pages        \(meta.pages)\n  store id     \(String(meta.storeID, radix: 16))\n"
     text += "  user words   \(meta.wordList.map { "\($0)" }.joined(separator: " "))\n"
     for (i, tree) in meta.trees.enumerated() {
-      let quoted = Array(tree.name.utf8).withUnsafeBytes { PageDump.quoted($0) }
+      let quoted = PageDump.quoted(tree.name.utf8)
       text += "  tree \(i)       \(quoted): "
       text +=
         tree.root.page == 0

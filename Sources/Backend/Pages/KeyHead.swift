@@ -123,8 +123,6 @@ package func compareKeys(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointe
   return a.count - b.count
 }
 
-func systemMessage(_ errno: Int32) -> String { String(cString: strerror(errno)) }
-
 /// Returns 0 if `key` begins with `prefix`. Otherwise the result is negative if it sorts before such keys, and positive
 /// if after.
 func compareToPrefix(_ key: UnsafeRawBufferPointer, _ prefix: UnsafeRawBufferPointer) -> Int {

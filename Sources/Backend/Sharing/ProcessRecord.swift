@@ -2,6 +2,7 @@
 // PID namespaces.
 
 import Glibc
+import NeedletailSystem
 
 /// Four words of shared memory: the PID, the inode of the PID namespace, and the 16 bytes of the command name.
 struct ProcessRecord {
@@ -22,11 +23,7 @@ struct ProcessRecord {
 
   func recordThisProcess() {
     var command = SIMD2<UInt64>.zero
-    let descriptor = open("/proc/self/comm", O_RDONLY | O_CLOEXEC)
-    if descriptor >= 0 {
-      _ = withUnsafeMutableBytes(of: &command) { read(descriptor, $0.baseAddress, $0.count) }
-      close(descriptor)
-    }
+    _ = withUnsafeMutableBytes(of: &command) { try? File<SystemError>("/proc/self/comm").read(into: $0) }
     for (i, word) in [UInt64(getpid()), Self.namespace, command.x, command.y].enumerated() {
       (words + i).relaxed = word
     }

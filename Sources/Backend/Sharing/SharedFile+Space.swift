@@ -6,6 +6,7 @@
 import CNeedletail
 import Glibc
 import Synchronization
+import NeedletailSystem
 
 extension SharedFile {
   /// The header and eight blocks, and at least one page of any kernel.
@@ -16,18 +17,10 @@ extension SharedFile {
     nt_overwrite_in_place_discarding(descriptor)
     let wasEmpty = nt_file_size(descriptor) == 0
     // Unlike `fallocate`, a write also replaces blocks that are shared with a copy or a snapshot.
-    let zeros = [UInt8](repeating: 0, count: Self.initialBytes)
-    var offset = 0
-    while offset < zeros.count {
-      let written = pwrite(descriptor, zeros, zeros.count - offset, off_t(offset))
-      if written < 0, errno == EINTR { continue }
-      guard written > 0 else {
-        let error = failure("write", errno, bytes: zeros.count)
-        // Make a new file empty again, so that `abandon` removes it.
-        if wasEmpty { _ = ftruncate(descriptor, 0) }
-        throw error
-      }
-      offset += written
+    do { try File<SystemError>(descriptor).write(repeatElement(0, count: Self.initialBytes), at: 0) } catch {
+      // Make a new file empty again, so that `abandon` removes it.
+      defer { if wasEmpty { _ = ftruncate(descriptor, 0) } }
+      throw failure("write", error.code, bytes: Self.initialBytes)
     }
     // Discard the old contents, and give the file the length that a participant requires.
     for size in [Self.initialBytes, SharedMemory.byteCount] where ftruncate(descriptor, off_t(size)) != 0 {

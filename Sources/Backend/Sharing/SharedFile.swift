@@ -17,11 +17,7 @@ struct SharedFile {
   var databasePath: String { String(decoding: path.utf8.dropLast(Self.suffix.utf8.count), as: UTF8.self) }
 
   /// The path of the -shm file. Symbolic links are resolved, so that every link to a database leads to the same one.
-  static func path(forDatabase path: String) throws(DatabaseError) -> String {
-    guard let resolved = realpath(path, nil) else { throw .io(operation: "resolve \(path)", errno: errno, offset: 0) }
-    defer { free(resolved) }
-    return String(systemPath: resolved) + suffix
-  }
+  static func path(forDatabase path: String) throws(DatabaseError) -> String { try requireResolved(path) + suffix }
 
   /// Opens the file and waits for the attach lock. `database` has the owner and the permissions for a new file.
   init(attaching path: String, creates: Bool, database: stat) throws(DatabaseError) {

@@ -98,7 +98,7 @@ final class FilePageStore: PageStore, @unchecked Sendable {
           if readOnly, fileSystem == .overlay { try Overlay.reopen(descriptor, path: path, lock: lock) }
           // Any writer that finds the file empty syncs its directory, because the creator may have lost the race for
           // the lock.
-          if create, nt_file_size(descriptor) == 0 { try syncDirectory(of: path) }
+          if create, nt_file_size(descriptor) == 0 { try File<DatabaseError>.syncName(of: path) }
           return try FilePageStore(
             descriptor: descriptor, lock: lock, path: path, mode: mode, options: options, fileSystem: fileSystem,
             hugePages: HugePages(hugePages(), on: fileSystem))
@@ -553,13 +553,4 @@ extension iovec {
   fileprivate init(_ bytes: UnsafeRawBufferPointer) {
     self.init(iov_base: UnsafeMutableRawPointer(mutating: bytes.baseAddress), iov_len: bytes.count)
   }
-}
-
-/// Syncs the directory that holds `path`, so that the file's name survives a power failure.
-func syncDirectory(of path: String) throws(DatabaseError) {
-  let directory = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
-  let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-  guard descriptor >= 0 else { throw .io(operation: "open \(directory)", errno: errno, offset: 0) }
-  defer { close(descriptor) }
-  guard fsync(descriptor) == 0 else { throw .io(operation: "fsync \(directory)", errno: errno, offset: 0) }
 }

@@ -64,7 +64,7 @@ package enum MemoryLimit {
   /// The smallest limit on the way from the process's group to the root.
   private static var controlGroup: UInt64? { smallest(of: ControlGroup.all(of: "memory"), number(in:)) }
 
-  private static func number(in path: String) -> UInt64? { ControlGroup.text(path).flatMap { UInt64($0) } }
+  private static func number(in path: String) -> UInt64? { shortText(at: path).flatMap { UInt64($0) } }
 
   /// `limit` returns the number in a file, or nil if the file is missing or contains "max". Above `memory.high`, cgroup
   /// v2 throttles the process and reclaims its page cache, so that counts as a limit too.

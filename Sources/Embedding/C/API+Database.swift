@@ -4,6 +4,7 @@
 import CNeedletailAPI
 import NeedletailBackend
 import Synchronization
+import NeedletailSystem
 
 /// How long `NT_TIMED` and `nt_sync_timed` wait for another process.
 var timedWait_ns: UInt64 { 100_000_000 }

@@ -5,6 +5,7 @@ import CNeedletailAPI
 import Glibc
 import NeedletailBackend
 import Synchronization
+import NeedletailSystem
 
 @c @implementation public func nt_shrink(
   _ db: OpaquePointer?, _ stop: (@convention(c) (UnsafeMutableRawPointer?) -> Int32)?,

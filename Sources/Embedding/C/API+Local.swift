@@ -5,6 +5,7 @@ import CNeedletailAPI
 import NeedletailBackend
 import NeedletailLocal
 import Synchronization
+import NeedletailSystem
 
 @c @implementation public func nt_local_open(
   _ data_dir: UnsafePointer<CChar>?, _ max_staleness_ms: UInt32, _ db: UnsafeMutablePointer<OpaquePointer?>?

@@ -4,6 +4,7 @@
 import CNeedletailAPI
 import Glibc
 import NeedletailBackend
+import NeedletailSystem
 
 /// Why a call fails. The code is one of the header's.
 struct Failure: Error {

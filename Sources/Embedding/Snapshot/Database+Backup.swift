@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailSystem
 
 extension Database {
   /// Writes the newest published state to a snapshot file at `path` and returns the file's header.
@@ -29,14 +30,6 @@ extension Database {
   }
 }
 
-/// Compares device and inode, so it also detects links.
-package func isSameFile(_ a: String, _ b: String) -> Bool {
-  var first = stat()
-  var second = stat()
-  guard stat(a, &first) == 0, stat(b, &second) == 0 else { return false }
-  return first.st_dev == second.st_dev && first.st_ino == second.st_ino
-}
-
 extension EntrySource {
   /// Writes a snapshot file, which must not be the database itself. A nil `path` is standard output.
   package func backup(
@@ -51,7 +44,7 @@ extension EntrySource {
     }
     func write(_ piece: UnsafeRawBufferPointer?) throws(SnapshotError) {
       guard let piece else { return }
-      if let file { try file.write(piece) } else { try AtomicFile.writeToStandardOutput(piece) }
+      if let file { try file.write(piece) } else { try File<SnapshotError>.standardOutput.write(piece) }
       if let progress, !progress(encoder.progress) { throw .cancelled }
     }
     try write(try encoder.headerPiece())

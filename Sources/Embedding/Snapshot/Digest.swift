@@ -30,6 +30,10 @@ package final class Digest {
     guard EVP_DigestUpdate(context, start, bytes.count) == 1 else { throw .library("OpenSSL: SHA-256 failed") }
   }
 
+  package func update(_ bytes: [UInt8]) throws(SnapshotError) {
+    try bytes.withBytes { (bytes) throws(SnapshotError) in try update(bytes) }
+  }
+
   /// The digest of the bytes so far. More bytes may be added afterwards.
   package func value() throws(SnapshotError) -> [UInt8] {
     let last = try copy()

@@ -126,7 +126,7 @@ final class SnapshotEncoder {
   // MARK: Pieces
 
   func headerPiece() throws(SnapshotError) -> UnsafeRawBufferPointer {
-    try headerBytes.withBytes { (bytes) throws(SnapshotError) in try totals.digest.update(bytes) }
+    try totals.digest.update(headerBytes)
     return piece(headerBytes)
   }
 
@@ -154,7 +154,7 @@ final class SnapshotEncoder {
       frames: totals.frames, entries: totals.entries, rawBytes: totals.rawBytes,
       fileBytes: totals.bytes + UInt64(SnapshotTrailer.size))
     let start = trailer.encodedStart()
-    try start.withBytes { (bytes) throws(SnapshotError) in try totals.digest.update(bytes) }
+    try totals.digest.update(start)
     return piece(start + (try totals.digest.value()))
   }
 

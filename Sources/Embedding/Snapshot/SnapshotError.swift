@@ -2,6 +2,7 @@
 
 import Glibc
 import NeedletailBackend
+import NeedletailSystem
 
 /// An error thrown while writing, restoring or reading a snapshot file.
 @nonexhaustive public enum SnapshotError: Error, Sendable, Equatable {
@@ -55,12 +56,22 @@ extension SnapshotError: CustomStringConvertible {
     case .notASnapshot(let path): "\(path) is not a Needletail snapshot"
     case .unsupportedVersion(let found, let supported):
       "the snapshot has format version \(found); this release supports up to version \(supported): upgrade Needletail"
-    case .io(let operation, let path, let code): "\(operation) \(path): \(String(cString: strerror(code)))"
+    case .io(let operation, let path, let code): "\(operation) \(path): \(systemMessage(code))"
     case .noSpace(let path): "no space left for \(path): free disk space, or choose another path"
     case .exists(let path): "\(path) already exists: choose another path, or move the existing file"
     case .database(let error): "database: \(error)"
     case .library(let what): what
     case .cancelled: "cancelled"
+    }
+  }
+}
+
+extension SnapshotError: SystemFailure {
+  package init(_ error: SystemError) {
+    switch error.code {
+    case ENOSPC, EDQUOT: self = .noSpace(path: error.path)
+    case EEXIST: self = .exists(path: error.path)
+    default: self = .io(operation: error.operation, path: error.path, errno: error.code)
     }
   }
 }

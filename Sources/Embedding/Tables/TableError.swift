@@ -2,6 +2,7 @@
 
 import FoundationEssentials
 import NeedletailBackend
+import NeedletailSystem
 
 /// A key or a value of a table could not be converted. The call has changed nothing, and its transaction can continue.
 public struct TableError: Error, CustomStringConvertible {
@@ -58,13 +59,8 @@ public struct TableError: Error, CustomStringConvertible {
   }
 
   /// The start of the key, with all but printable ASCII in hexadecimal.
-  private var quotedKey: String {
-    let shown = key.prefix(64).map { byte in
-      0x20..<0x7F ~= byte && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
-        ? String(Unicode.Scalar(byte)) : (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
-    }
-    return "\"\(shown.joined())\"\(shown.count < key.count ? "…" : "")"
-  }
+  private var quotedKey: String { "\"\(Self.escapes.text(of: key.prefix(64)))\"\(key.count > 64 ? "…" : "")" }
+  private static let escapes = Escapes(printableExcept: #""\"#)
 }
 
 // Without these, `localizedDescription` would be "The operation could not be completed".

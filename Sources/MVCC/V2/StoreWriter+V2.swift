@@ -55,8 +55,7 @@ private struct V2Change {
     case .set: return try set(command)
     case .create: return (try make(command, command.path, "create"), 201)
     case .createInOrder:
-      let digits = String(try view.index + 1)
-      let name = String(repeating: "0", count: max(0, 20 - digits.count)) + digits
+      let name = zeroPadded(try view.index + 1, to: 20)
       return (try make(command, command.path.appending(name), "create"), 201)
     case .update: return (try update(command), 200)
     case .compareAndSwap: return (try compareAndSwap(command), 200)

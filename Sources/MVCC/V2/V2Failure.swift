@@ -68,10 +68,10 @@ package struct V2Failure: Error, Equatable, Sendable {
   package func append(to out: inout OutBuffer) {
     V2ResponseHeader(status: status, index: index).append(to: &out)
     out.append("{\"errorCode\":\(code.rawValue),\"message\":")
-    JSONText.append(message, to: &out)
+    out.appendJSONString(message)
     if !cause.isEmpty {
       out.append(",\"cause\":")
-      JSONText.append(cause, to: &out)
+      out.appendJSONString(cause)
     }
     out.append(",\"index\":\(index)}\n")
   }

@@ -8,7 +8,7 @@
 //   25      rest  a file's value
 
 struct V2Node: Equatable {
-  private static let headSize = 25
+  static let headSize = 25
 
   var isDirectory = false
   var created: UInt64 = 0
@@ -21,13 +21,14 @@ struct V2Node: Equatable {
 }
 
 extension V2Node {
-  init(row: UnsafeRawBufferPointer) throws(MVCCError) {
+  /// A listing leaves the value in the row.
+  init(row: UnsafeRawBufferPointer, copiesValue: Bool = true) throws(MVCCError) {
     guard row.count >= V2Node.headSize, row[0] <= 1 else { throw .corrupt("malformed v2 node") }
     isDirectory = row[0] == 1
     created = UInt64(littleEndian: row.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
     modified = UInt64(littleEndian: row.loadUnaligned(fromByteOffset: 9, as: UInt64.self))
     expiration_ns = Int64(littleEndian: row.loadUnaligned(fromByteOffset: 17, as: Int64.self))
-    value = Array(row[V2Node.headSize...])
+    if copiesValue { value = Array(row[V2Node.headSize...]) }
   }
 
   var row: [UInt8] {

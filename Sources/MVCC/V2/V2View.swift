@@ -72,17 +72,26 @@ struct V2Listing {
   let bytesMax: Int
   let goesOn: ContinuationCheck
 
-  mutating func append(_ node: V2Node, _ path: V2Path, isTop: Bool = true, to out: inout OutBuffer) throws(MVCCError) {
-    var fields = V2Fields(&out)
-    node.appendHead(path, now_ns: now_ns, &fields, &out)
-    if node.isDirectory, isTop || isRecursive { try appendNodes(of: path, &fields, &out) }
-    node.appendTail(&fields, &out)
+  mutating func append(_ node: V2Node, _ path: V2Path, to out: inout OutBuffer) throws(MVCCError) {
+    guard node.isDirectory else { return node.append(path, now_ns: now_ns, to: &out) }
+    // A directory that is too large fails before any work. The caller may then repeat the listing on another thread.
+    if let tree = view.tree, case let first = V2Row.below(path) {
+      let (start, end) = (
+        try first.withBytes(tree.position),
+        try (first.dropLast() + [UInt8(ascii: "0")] as [UInt8]).withBytes(tree.position)
+      )
+      guard end &- start <= UInt64(nodesLeft) else { throw .scanLimitExceeded(limit: nodesMax) }
+    }
+    var object = JSONObject()
+    path.bytes.withBytes { node.appendHead(key: $0, value: nil, now_ns: now_ns, &object, &out) }
+    try appendNodes(of: path, &object, &out)
+    node.appendTail(&object, &out)
   }
 
   /// Omits nodes whose name begins with "_". Descends at most `V2Path.depthMax` levels; no command creates deeper
   /// nodes.
   private mutating func appendNodes(
-    of path: V2Path, _ fields: inout V2Fields, _ out: inout OutBuffer
+    of path: V2Path, _ object: inout JSONObject, _ out: inout OutBuffer
   ) throws(MVCCError) {
     guard let tree = view.tree, path.depth < V2Path.depthMax else { return }
     let prefix = V2Row.below(path)
@@ -91,14 +100,16 @@ struct V2Listing {
     var isFirst = true
     while isThere {
       let name = try cursor.name
-      guard name.starts(with: prefix) else { break }
+      guard prefix.withBytes(name.hasPrefix) else { break }
       try count(out)
       if name.count > prefix.count, name[prefix.count] != UInt8(ascii: "_") {
-        if isFirst { fields.begin("nodes", &out) }
-        out.append(isFirst ? "[" : ",")
-        isFirst = false
-        let child = V2Path(stored: name.dropFirst(V2Row.nodePrefix))
-        try append(try V2Node(row: try cursor.record), child, isTop: false, to: &out)
+        if isFirst { object.begin("nodes", &out) }
+        out.append(byte: UInt8(ascii: exchange(&isFirst, with: false) ? "[" : ","))
+        let (key, row) = (name.after(V2Row.nodePrefix), try cursor.record)
+        var (node, child) = (try V2Node(row: row, copiesValue: false), JSONObject())
+        node.appendHead(key: key, value: row.after(V2Node.headSize), now_ns: now_ns, &child, &out)
+        if node.isDirectory, isRecursive { try appendNodes(of: V2Path(stored: key), &child, &out) }
+        node.appendTail(&child, &out)
       }
       isThere = try cursor.step()
     }

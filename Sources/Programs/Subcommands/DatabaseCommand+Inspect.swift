@@ -125,8 +125,9 @@ extension DatabaseCommand {
       )
     }
     let file = try RawDatabaseFile(path, pageSize: try line.pageSize(.rawPageSize))
-    defer { file.close() }
-    if file.isInUse { printError("note: a running process has this file open; pages may change while they are read") }
+    if FileLock.hasWriter(path) {
+      printError("note: a running process has this file open; pages may change while they are read")
+    }
     var isMissing = false
     for text in line.arguments.dropFirst() {
       guard let number = UInt64(text) else { throw .usage("'\(text)' is not a page number") }
@@ -142,53 +143,36 @@ extension DatabaseCommand {
 }
 
 /// A database file read page by page, without opening it as a database.
-private struct RawDatabaseFile {
+private struct RawDatabaseFile: ~Copyable {
   let bytes: UInt64
   let pageSize: Int
-  let isInUse: Bool
-  private let path: String
-  private let descriptor: Int32
+  private let file: File<DatabaseCommand.Failure>
 
   init(_ path: String, pageSize: Int?) throws(DatabaseCommand.Failure) {
-    self.path = path
-    let descriptor = Glibc.open(path, O_RDONLY | O_CLOEXEC)
-    var status = stat()
-    guard descriptor >= 0, fstat(descriptor, &status) == 0 else {
-      throw .failed("open \(path): \(String(cString: strerror(errno)))")
-    }
-    self.descriptor = descriptor
-    bytes = UInt64(status.st_size)
-    isInUse = FileLock.hasWriter(path)
-    let start = Self.read(descriptor, 4096, at: 0)
-    guard let size = pageSize ?? start.flatMap({ $0.withUnsafeBytes { PageDump.pageSize(start: $0) } }) else {
-      Glibc.close(descriptor)
+    let file = try File<DatabaseCommand.Failure>(path)
+    let start = try file.read(4096, at: 0)
+    guard let size = pageSize ?? (start.count == 4096 ? start.withBytes(PageDump.pageSize) : nil) else {
       throw .failed("\(path): the first meta page is corrupt, or this is not a database; set --page-size to read it")
     }
-    self.pageSize = size
+    (bytes, self.pageSize) = (UInt64(file.size ?? 0), size)
+    self.file = file
   }
-
-  func close() { Glibc.close(descriptor) }
 
   /// Nil beyond the end of the file.
   func text(ofPage number: UInt64, isHex: Bool, showsAll: Bool) throws(DatabaseCommand.Failure) -> String? {
     guard number < bytes / UInt64(pageSize) else { return nil }
     let metas = try PageDump.metas(inPage: number, pageSize: pageSize).map { (meta) throws(DatabaseCommand.Failure) in
-      guard let page = Self.read(descriptor, 4096, at: UInt64(meta.offset)) else { throw unreadable }
-      return page.withUnsafeBytes { MetaDump.text($0, name: meta.name, fileBytes: bytes) }
+      try read(4096, at: Int(meta.offset)).withBytes { MetaDump.text($0, name: meta.name, fileBytes: bytes) }
     }
     guard metas.isEmpty else { return metas.joined() }
-    guard let page = Self.read(descriptor, pageSize, at: number * UInt64(pageSize)) else { throw unreadable }
+    let page = try read(pageSize, at: Int(number) * pageSize)
     return page.withUnsafeBytes { PageDump.text($0, number: number, isHex: isHex, showsAll: showsAll) }
   }
 
-  private var unreadable: DatabaseCommand.Failure {
-    .failed("read \(path): \(String(cString: strerror(errno)))")
-  }
-
-  private static func read(_ descriptor: Int32, _ count: Int, at offset: UInt64) -> [UInt8]? {
-    var bytes = [UInt8](repeating: 0, count: count)
-    let read = bytes.withUnsafeMutableBytes { pread(descriptor, $0.baseAddress, count, off_t(offset)) }
-    return read == count ? bytes : nil
+  private func read(_ count: Int, at offset: Int) throws(DatabaseCommand.Failure) -> [UInt8] {
+    let bytes = try file.read(count, at: offset)
+    guard bytes.count == count else { throw .failed("\(file.path) ends within a page") }
+    return bytes
   }
 }
 

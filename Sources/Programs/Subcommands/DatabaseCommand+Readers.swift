@@ -53,7 +53,7 @@ extension DatabaseCommand {
   private static func printTable(_ rows: [[String]]) {
     let widths = rows[0].indices.dropLast().map { column in rows.map { $0[column].count }.max() ?? 0 }
     for row in rows {
-      let numbers = zip(row, widths).map { String(repeating: " ", count: $1 - $0.count) + $0 }
+      let numbers = zip(row, widths).map { $0.padded(to: $1, alignsRight: true) }
       print((numbers + row.suffix(1)).joined(separator: "  "))
     }
   }

@@ -107,20 +107,15 @@ extension DatabaseCommand {
   /// An argument cannot contain a zero byte or invalid UTF-8, so such keys need `--hex`.
   private static func bytes(of text: [UInt8], _ line: Line) throws(Failure) -> [UInt8] {
     guard line.isOn(.hexKey) else { return text }
-    let digits = text.compactMap(JSONText.hexValue)
-    guard digits.count == text.count, digits.count % 2 == 0 else {
+    var digits = text
+    guard let bytes = digits.withMutableBytes({ Hex.decode(inPlace: $0).map(Array.init) }) else {
       throw .usage("--hex expects pairs of hexadecimal digits")
     }
-    return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
+    return bytes
   }
 
   private static func keyFromInput() throws -> [UInt8] {
-    var key: [UInt8] = []
-    while case let chunk = try readInput(), !chunk.isEmpty {
-      key += chunk
-      guard key.count <= 2 * DumpFormat.keyMax else { throw DumpError("standard input is longer than any key") }
-    }
-    return key
+    try File<DumpError>.standardInput.readAll(mebibytes: 2 * DumpFormat.keyMax >> 20)
   }
 
   /// Returns the number of entries that the query has printed.
@@ -157,9 +152,7 @@ extension DatabaseCommand {
     do { return try body() } catch { throw error as? Failure ?? .failed("\(error)") }
   }
 
-  private static func readInput() throws(DumpError) -> [UInt8] {
-    try readChunk(of: STDIN_FILENO, name: "standard input")
-  }
+  private static func readInput() throws(DumpError) -> [UInt8] { try File<DumpError>.standardInput.readChunk() }
 }
 
 /// A line finds a flag by its name, so flags that differ only in their help are the same to it.

@@ -95,7 +95,7 @@ package struct DatabaseCommand: Sendable {
 
   private static func help(_ group: Group) -> String {
     let width = group.commands.map(\.name.count).max() ?? 0
-    let lines = group.commands.map { "  needletail \(group.word) \(pad($0.name, width))  \($0.summary)\n" }
+    let lines = group.commands.map { "  needletail \(group.word) \($0.name.padded(to: width))  \($0.summary)\n" }
     return """
       \(group.title)
 
@@ -117,14 +117,10 @@ package struct DatabaseCommand: Sendable {
     text += "\nFlags:\n"
     let width = flags.map(\.name.count).max() ?? 0
     for flag in flags {
-      text += "  --\(Self.pad(flag.name, width))  \(flag.help)"
+      text += "  --\(flag.name.padded(to: width))  \(flag.help)"
       text += flag.standard.isEmpty ? "\n" : " (default: \(flag.standard))\n"
     }
     return text
-  }
-
-  private static func pad(_ text: String, _ width: Int) -> String {
-    text + String(repeating: " ", count: max(0, width - text.count))
   }
 }
 
@@ -228,7 +224,18 @@ extension DatabaseCommand {
   }
 }
 
-package func printError(_ message: String) {
-  var line = message + "\n"
-  line.withUTF8 { _ = write(STDERR_FILENO, $0.baseAddress, $0.count) }
+extension DatabaseCommand.Failure: SystemFailure {
+  init(_ error: SystemError) { self = .failed(error.description) }
+}
+
+/// The title is a verb, such as "imported".
+extension ProgressLine {
+  func show(_ progress: SnapshotProgress) -> Bool {
+    show("\(progress.percent) % \(title), \(progress.entries) of \(progress.entriesInAll) entries")
+    return true
+  }
+
+  func show(entries: UInt64, of total: UInt64? = nil) {
+    show("\(entries)\(total.map { " of \($0)" } ?? "") entries \(title)")
+  }
 }

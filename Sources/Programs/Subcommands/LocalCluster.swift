@@ -85,13 +85,12 @@ package struct LocalCluster {
   }
 
   private func say(_ text: String, of name: String = "cluster") {
-    var line = "\(name)\(String(repeating: " ", count: 7 - name.count)) | \(text)\n"
-    line.withUTF8 { _ = write(STDOUT_FILENO, $0.baseAddress, $0.count) }
+    try? File<SystemError>.standardOutput.write("\(name.padded(to: 7)) | \(text)\n".utf8)
   }
 
   private mutating func start(_ place: Int) {
     var ends: [Int32] = [-1, -1]
-    guard pipe(&ends) == 0 else { return say("cannot create a pipe: \(String(cString: strerror(errno)))") }
+    guard pipe(&ends) == 0 else { return say("cannot create a pipe: \(systemMessage(errno))") }
     defer { close(ends[1]) }
     for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
     var actions = posix_spawn_file_actions_t()
@@ -114,7 +113,7 @@ package struct LocalCluster {
     let code = posix_spawn(&process, "/proc/self/exe", &actions, &attributes, &words, environ)
     guard code == 0 else {
       close(ends[0])
-      return say("\(members[place].name) can't be started: \(String(cString: strerror(code)))")
+      return say("\(members[place].name) can't be started: \(systemMessage(code))")
     }
     members[place].startDue_ms = 0
     members[place].process = process

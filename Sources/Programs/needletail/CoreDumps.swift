@@ -1,5 +1,6 @@
 // Disables core dumps. A dump would contain private keys, tokens and passwords, and is usually less well protected.
 import Glibc
+import NeedletailSystem
 
 enum CoreDumps {
   /// Avoids PR_SET_DUMPABLE, which would also break profilers and the runtime's backtraces.
@@ -8,9 +9,6 @@ enum CoreDumps {
     var none = rlimit(rlim_cur: 0, rlim_max: 0)
     setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none)
     // The kernel ignores that limit when it pipes dumps to a program. An empty filter keeps memory out of those dumps.
-    let filter = open("/proc/self/coredump_filter", O_WRONLY | O_CLOEXEC)
-    guard filter >= 0 else { return }
-    _ = write(filter, "0", 1)
-    close(filter)
+    try? File<SystemError>("/proc/self/coredump_filter", O_WRONLY).write("0".utf8)
   }
 }

@@ -3,7 +3,7 @@
 // Needletail's files have other names than etcd's. Without this check the server would create an empty store next to
 // etcd's data and serve it.
 import Glibc
-import NeedletailSnapshot
+import NeedletailSystem
 
 enum EtcdDirectory {
   /// Throws with the migration commands if the configuration points at etcd's data. Creates and changes nothing.
@@ -52,15 +52,7 @@ enum EtcdDirectory {
   }
 
   private static func etcdSegment(in directory: String) -> String? {
-    guard let entries = opendir(directory) else { return nil }
-    defer { closedir(entries) }
-    while let entry = readdir(entries) {
-      // An entry is only as long as its name, so the whole `d_name` array must not be copied.
-      let start = UnsafeRawPointer(entry) + (MemoryLayout<dirent>.offset(of: \.d_name) ?? 0)
-      let name = String(cString: start.assumingMemoryBound(to: CChar.self))
-      if isEtcdSegment(name) { return directory + "/" + name }
-    }
-    return nil
+    (try? File<SystemError>.names(in: directory))?.first(where: isEtcdSegment).map { directory + "/" + $0 }
   }
 
   /// etcd names a segment SEQUENCE-INDEX.wal, with 16 hexadecimal digits each. Needletail's names have one number.

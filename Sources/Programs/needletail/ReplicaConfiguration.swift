@@ -90,14 +90,10 @@ extension ReplicaSetup {
   }
 
   private static func password(in path: String) throws(FlagError) -> String {
-    var bytes = [UInt8](repeating: 0, count: 1024)
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    defer { if descriptor >= 0 { close(descriptor) } }
-    let count = descriptor < 0 ? -1 : read(descriptor, &bytes, bytes.count)
-    guard count >= 0 else {
-      throw FlagError(description: "--replica-password-file: \(path): \(String(cString: strerror(errno)))")
+    var text: [UInt8]
+    do { text = try File<SystemError>(path).read(1024) } catch {
+      throw FlagError(description: "--replica-password-file: \(path): \(error.reason)")
     }
-    var text = bytes[..<count]
     if text.last == UInt8(ascii: "\n") { text.removeLast(text.dropLast().last == UInt8(ascii: "\r") ? 2 : 1) }
     guard !text.isEmpty, let password = String(validating: text, as: UTF8.self) else {
       throw FlagError(description: "--replica-password-file: \(path) is empty or not UTF-8")

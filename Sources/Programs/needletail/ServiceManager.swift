@@ -1,6 +1,7 @@
 // systemd's notification protocol, sd_notify(3). etcd's units have Type=notify.
 import Glibc
 import Logging
+import NeedletailSystem
 
 struct ServiceManager {
   /// A path, or `@` and an abstract name.
@@ -18,7 +19,7 @@ struct ServiceManager {
     guard code != 0 else { return logger.info("notified the service manager", metadata: ["state": "\(state)"]) }
     logger.error(
       "failed to notify the service manager",
-      metadata: ["NOTIFY_SOCKET": "\(address)", "error": "\(String(cString: strerror(code)))"])
+      metadata: ["NOTIFY_SOCKET": "\(address)", "error": "\(systemMessage(code))"])
   }
 
   /// Keeps a start from timing out within that time. `notify` reports a socket that does not work.

@@ -66,12 +66,8 @@ struct UserConfiguration: Sendable {
 
   /// Reads at most 64 KiB, which is ample for a key.
   private static func file(_ path: String) throws(FlagError) -> [UInt8] {
-    guard let file = fopen(path, "r") else {
-      throw FlagError(description: "--auth-token: \(path): \(String(cString: strerror(errno)))")
+    do { return try File<SystemError>(path).read(64 << 10) } catch {
+      throw FlagError(description: "--auth-token: \(path): \(error.reason)")
     }
-    defer { fclose(file) }
-    var bytes = [UInt8](repeating: 0, count: 64 << 10)
-    let count = fread(&bytes, 1, bytes.count, file)
-    return Array(bytes[..<count])
   }
 }

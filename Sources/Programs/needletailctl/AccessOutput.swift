@@ -62,7 +62,7 @@ struct AccessOutput {
     }
   }
 
-  func names(_ response: AuthNamesResponse, _ member: String) {
+  func names(_ response: AuthNamesResponse, _ member: StaticString) {
     switch format {
     case .json: json(response.header) { AccessOutput.strings(member, response.names, &$0, &$1) }
     case .fields:
@@ -160,11 +160,11 @@ struct AccessOutput {
   }
 
   private static func strings(
-    _ member: String, _ names: [String], _ object: inout JSONObject, _ out: inout OutBuffer
+    _ member: StaticString, _ names: [String], _ object: inout JSONObject, _ out: inout OutBuffer
   ) {
     guard !names.isEmpty else { return }
     object.member(member, &out) { out in
-      JSONText.array(names, &out) { $1.appendJSONString(Array($0.utf8), escapingHTML: true) }
+      JSONText.array(names, &out) { $1.appendJSONString($0) }
     }
   }
 }

@@ -15,7 +15,7 @@ struct BatchedDeletion {
 
   private let client: BlockingClient
   private let batchSize: Int64
-  private var progress = Progress()
+  private let progress = ProgressLine(verb: "")
   /// The sum of the deleted keys, with the latest header.
   private var total = DeleteRangeResponse()
 
@@ -25,8 +25,7 @@ struct BatchedDeletion {
   }
 
   mutating func run(_ keys: KeyRange) throws(Failure) -> DeleteRangeResponse {
-    progress.begin(0)
-    defer { progress.erase() }
+    defer { progress.end(erasing: true) }
     var rest: KeyRange? = keys
     do {
       while let keys = rest { rest = try deleteStart(of: keys) }
@@ -47,7 +46,7 @@ struct BatchedDeletion {
         DeleteRangeRequest(first == last ? .key(first) : .range(first, end: last + [0])))
       let deleted = total.deleted &+ response.deleted
       (total.header, total.deleted) = (response.header, deleted)
-      progress.update("deleted \(deleted) keys")
+      progress.show("deleted \(deleted) keys")
     }
     let end = keys.bounds.rangeEnd
     guard !isComplete, !end.isEmpty, let last = batches.last?.last else { return nil }
@@ -69,7 +68,7 @@ struct BatchedDeletion {
         batches[batches.count - 1].last = pair.key
         listed += 1
       }
-      progress.update("listed \(listed) keys")
+      progress.show("listed \(listed) keys")
       return true
     }
     if let whole { total.header = whole.header }

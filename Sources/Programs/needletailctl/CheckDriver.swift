@@ -60,9 +60,9 @@ final class CheckDriver: @unchecked Sendable {
     case .count(let count):
       for at in 0..<count where !interruption.hasCome {
         push()
-        if at % (max(1, count / 100)) == 0 { StandardError.write("\r\(at) / \(count)") }
+        if at % (max(1, count / 100)) == 0 { printError("\r\(at) / \(count)", terminator: "") }
       }
-      StandardError.write("\r\(count) / \(count)\n")
+      printError("\r\(count) / \(count)")
     case .rate(let rate, let seconds):
       let interval = Duration.nanoseconds(1_000_000_000 / rate)
       let end = started + .seconds(Int64(seconds))
@@ -78,10 +78,10 @@ final class CheckDriver: @unchecked Sendable {
         let passed = Int((now - started).wholeNanoseconds / 1_000_000_000)
         if passed != shown {
           shown = passed
-          StandardError.write("\r\(passed) / \(seconds) s")
+          printError("\r\(passed) / \(seconds) s", terminator: "")
         }
       }
-      StandardError.write("\r\(seconds) / \(seconds) s\n")
+      printError("\r\(seconds) / \(seconds) s")
     }
   }
 
@@ -174,8 +174,7 @@ struct CheckReport {
   static func fixed(_ value: Double, _ digits: Int) -> String {
     let scale = (0..<digits).reduce(1) { scale, _ in scale * 10 }
     let rounded = Int64((abs(value) * Double(scale)).rounded())
-    let fraction = String(rounded % Int64(scale))
-    let zeros = String(repeating: "0", count: digits - fraction.count)
-    return (value < 0 && rounded > 0 ? "-" : "") + "\(rounded / Int64(scale)).\(zeros)\(fraction)"
+    let fraction = zeroPadded(rounded % Int64(scale), to: digits)
+    return (value < 0 && rounded > 0 ? "-" : "") + "\(rounded / Int64(scale)).\(fraction)"
   }
 }

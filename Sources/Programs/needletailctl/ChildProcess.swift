@@ -18,7 +18,7 @@ enum ChildProcess {
     do { child = try start(words, variables: variables, deathSignal: 0) } catch { return error }
     var status: Int32 = 0
     while waitpid(child, &status, 0) < 0 {
-      guard errno == EINTR else { return ChildFailure(why: "wait: \(String(cString: strerror(errno)).lowercased())") }
+      guard errno == EINTR else { return ChildFailure(why: "wait: \(systemMessage(errno).lowercased())") }
     }
     return failure(ofWaitStatus: status)
   }
@@ -40,7 +40,7 @@ enum ChildProcess {
     if code == ENOENT {
       throw ChildFailure(why: "exec: \(quoted(words.first ?? [])): executable file not found in $PATH")
     }
-    guard code == 0 else { throw ChildFailure(why: "fork/exec: \(String(cString: strerror(code)).lowercased())") }
+    guard code == 0 else { throw ChildFailure(why: "fork/exec: \(systemMessage(code).lowercased())") }
     return child
   }
 
@@ -61,27 +61,13 @@ enum ChildProcess {
   }
 
   /// Quotes bytes like Go's %q.
-  static func quoted(_ bytes: [UInt8]) -> String {
-    var text = OutBuffer()
-    defer { text.free() }
-    text.appendQuoted(bytes)
-    return String(decoding: text.bytes, as: UTF8.self)
-  }
+  static func quoted(_ bytes: [UInt8]) -> String { String(building: { $0.appendQuoted(bytes) }) }
 
   private static func withStrings<R>(
     _ strings: [[UInt8]], _ body: (UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>) -> R
   ) -> R {
-    let copies = strings.map { string in
-      let copy = UnsafeMutablePointer<CChar>.allocate(capacity: string.count + 1)
-      for (at, byte) in string.enumerated() { copy[at] = CChar(bitPattern: byte) }
-      copy[string.count] = 0
-      return copy
-    }
-    defer { for copy in copies { copy.deallocate() } }
-    let list = UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>.allocate(capacity: copies.count + 1)
-    defer { list.deallocate() }
-    for (at, copy) in copies.enumerated() { list[at] = copy }
-    list[copies.count] = nil
-    return body(list)
+    var list = strings.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) } + [nil]
+    defer { for copy in list { free(copy) } }
+    return body(&list)
   }
 }

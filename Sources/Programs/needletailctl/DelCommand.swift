@@ -53,8 +53,8 @@ enum DelCommand {
 
   /// An unquoted space in a key turns it into a range, so a person gets time to interrupt. Scripts are not delayed.
   private static func warnOfRange() {
-    guard StandardError.isTerminal else { return }
-    StandardError.write("Warning: deleting a range of keys in 2 seconds. Press Ctrl-C to cancel; --range skips this.\n")
+    guard isatty(STDERR_FILENO) == 1 else { return }
+    printError("Warning: deleting a range of keys in 2 seconds. Press Ctrl-C to cancel; --range skips this.")
     sleep(2)
   }
 

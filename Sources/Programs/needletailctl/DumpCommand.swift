@@ -37,7 +37,9 @@ enum DumpCommand {
     do {
       try client.readRange(request) { pairs in
         for pair in pairs {
-          StandardOutput.write { PairLineReader.append((pair.key, pair.value), to: &$0) }
+          StandardOutput.write { out in
+            pair.key.withBytes { key in pair.value.withBytes { PairLineReader.append(key, $0, to: &out) } }
+          }
         }
         return true
       }

@@ -46,7 +46,7 @@ enum EndpointCommand {
         let status = try decode(body) { bytes throws(ProtoError) in try StatusResponse(bytes) }
         rows.append(EndpointStatus(endpoint: endpoint.text, status: status))
       } catch {
-        StandardError.write("Failed to get the status of endpoint \(endpoint) (\(error))\n")
+        printError("Failed to get the status of endpoint \(endpoint) (\(error))")
         failed = true
       }
     }
@@ -65,7 +65,7 @@ enum EndpointCommand {
         let hash = try decode(try response.result.get()) { bytes throws(ProtoError) in try HashResponse(bytes) }
         rows.append(EndpointHash(endpoint: endpoint.text, response: hash))
       } catch {
-        StandardError.write("Failed to get the hash of endpoint \(endpoint) (\(error))\n")
+        printError("Failed to get the hash of endpoint \(endpoint) (\(error))")
         failure = error
       }
     }
@@ -81,9 +81,9 @@ enum EndpointCommand {
     }
     if let failure { throw .client(failure) }
     guard comparable.count > Set(rows.map(\.response.header.clusterID)).count else { return }
-    StandardError.write(
+    printError(
       "Not all hashes are comparable, because the members' revisions or compacted revisions differ. If clients write, "
-        + "give all a revision with --rev. Otherwise a member lags, or its data differs\n")
+        + "give all a revision with --rev. Otherwise a member lags, or its data differs")
   }
 
   static func health(_ line: ParsedLine) throws(Failure) {

@@ -41,7 +41,7 @@ struct EndpointOutput {
     case .json:
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("Endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
+        object.member("Endpoint", &out) { $0.appendJSONString(row.endpoint) }
         object.member("Status", &out) { json(row.status, &$0) }
         object.close(&out)
       }
@@ -62,7 +62,7 @@ struct EndpointOutput {
     case .simple:
       for row in rows {
         if let failure = row.failure {
-          StandardError.write("\(row.endpoint) is unhealthy: failed to commit proposal: \(failure)\n")
+          printError("\(row.endpoint) is unhealthy: failed to commit proposal: \(failure)")
         } else {
           StandardOutput.write("\(row.endpoint) is healthy: successfully committed proposal: took = \(row.took)\n")
         }
@@ -70,7 +70,7 @@ struct EndpointOutput {
     case .json:
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
+        object.member("endpoint", &out) { $0.appendJSONString(row.endpoint) }
         object.member("health", &out) { $0.append("\(row.failure == nil)") }
         object.text("took", row.took, &out)
         object.text("error", row.failure ?? "", &out)
@@ -101,7 +101,7 @@ struct EndpointOutput {
       guard !rows.isEmpty else { return StandardOutput.write("[]\n") }
       array(rows) { row, out in
         var object = JSONObject()
-        object.member("Endpoint", &out) { $0.appendJSONString(Array(row.endpoint.utf8), escapingHTML: true) }
+        object.member("Endpoint", &out) { $0.appendJSONString(row.endpoint) }
         object.member("HashKV", &out) { out in
           var hash = JSONObject()
           hash.member("header", &out) { JSONMessages.header(row.response.header, &$0) }
@@ -147,7 +147,7 @@ struct EndpointOutput {
     object.number("raftAppliedIndex", status.raftAppliedIndex, &out)
     if !status.errors.isEmpty {
       object.member("errors", &out) { out in
-        JSONText.array(status.errors, &out) { text, out in out.appendJSONString(Array(text.utf8), escapingHTML: true) }
+        JSONText.array(status.errors, &out) { text, out in out.appendJSONString(text) }
       }
     }
     object.number("dbSizeInUse", status.dbSizeInUse, &out)

@@ -55,26 +55,34 @@ enum GetCommand {
   /// An unlimited range in key order is streamed if its pairs can be printed as they arrive. With --max-recv-bytes
   /// it is not, so that the limit applies to the whole range.
   private static func streamsByDefault(_ request: RangeRequest, _ options: GlobalOptions) -> Bool {
-    guard options.format == .simple, !options.isProtobuf, options.limits.responseBytesMax == nil else { return false }
+    guard options.format != .table, !options.isProtobuf, options.limits.responseBytesMax == nil else { return false }
     if case .key = request.keys { return false }
     return request.limit == 0 && request.sortTarget == .key
   }
 
-  /// The simple format prints each chunk as it arrives. The other formats need the complete response.
+  /// Prints each chunk as it arrives. Only a table and protobuf need the complete response.
   private static func stream(
     _ request: RangeRequest, _ client: BlockingClient, _ output: KeyValueOutput, isProtobuf: Bool
   ) throws(ClientError) {
     var request = request
     // To a server, a negative limit is no limit. To `readRange`, it is one that has been reached.
     request.limit = max(request.limit, 0)
-    var kept: [KeyValue] = []
+    let keeps = isProtobuf || output.format == .table
+    var (kept, header, hasPrinted) = ([KeyValue](), ResponseHeader(), false)
     let summary = try client.readRange(request) { pairs in
-      if output.format == .simple, !isProtobuf { pairs.forEach(output.simple) } else { kept += pairs }
+      if keeps {
+        kept += pairs
+      } else {
+        output.chunk(pairs, header: exchange(&hasPrinted, with: true) ? nil : header)
+      }
       return true
+    } begin: {
+      header = $0
     }
     guard var response = summary else { return }
     response.kvs = kept
-    if isProtobuf { StandardOutput.write(response) } else { output.range(response) }
+    if isProtobuf { return StandardOutput.write(response) }
+    hasPrinted ? output.endOfChunks(response) : output.range(response)
   }
 
   static func request(_ line: ParsedLine) throws(Failure) -> RangeRequest {

@@ -106,7 +106,7 @@ struct GlobalOptions {
     let found = try ServiceDiscovery.endpoints(of: domain, suffix: line.text(.discoverySRVName) ?? "")
     guard line.text(.insecureDiscovery) == "false" else { return found.joined(separator: ",") }
     for endpoint in found where endpoint.hasPrefix("http://") {
-      StandardError.write("ignoring discovered insecure endpoint \"\(endpoint)\"\n")
+      printError("ignoring discovered insecure endpoint \"\(endpoint)\"")
     }
     let secure = found.filter { !$0.hasPrefix("http://") }
     return secure.isEmpty ? nil : secure.joined(separator: ",")

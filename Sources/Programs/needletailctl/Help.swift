@@ -25,7 +25,7 @@ enum Help {
       """
     let width = commands.map(\.name.count).max() ?? 0
     for command in commands {
-      text += "  " + pad(command.name, width) + "  " + command.summary + "\n"
+      text += "  " + command.name.padded(to: width) + "  " + command.summary + "\n"
     }
     text += "\n" + globalFlags
     text += """
@@ -51,7 +51,7 @@ enum Help {
 
   private static func section(_ title: String, _ flags: [Flag]) -> String {
     let width = flags.map { spelling($0).count }.max() ?? 0
-    return title + "\n" + flags.map { "  " + pad(spelling($0), width) + "  " + $0.help + "\n" }.joined()
+    return title + "\n" + flags.map { "  " + spelling($0).padded(to: width) + "  " + $0.help + "\n" }.joined()
   }
 
   private static func spelling(_ flag: Flag) -> String {
@@ -60,9 +60,5 @@ enum Help {
     case .toggle: return "\(short)--\(flag.name)"
     case .value(let placeholder): return "\(short)--\(flag.name) \(placeholder)"
     }
-  }
-
-  static func pad(_ text: String, _ width: Int) -> String {
-    text + String(repeating: " ", count: max(0, width - text.count))
   }
 }

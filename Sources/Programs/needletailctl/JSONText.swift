@@ -2,43 +2,30 @@
 
 import NeedletailMessages
 
-/// Writes the members of one object. The typed methods omit zero values.
-struct JSONObject {
-  private var isFirst = true
-
-  mutating func member(_ name: String, _ out: inout OutBuffer, _ body: (inout OutBuffer) -> Void) {
-    out.append(isFirst ? "{\"" : ",\"")
-    isFirst = false
-    out.append(name)
-    out.append("\":")
+/// The typed methods omit zero values.
+extension JSONObject {
+  @inline(__always) mutating func member(
+    _ name: StaticString, _ out: inout OutBuffer, _ body: (inout OutBuffer) -> Void
+  ) {
+    begin(name, &out)
     body(&out)
   }
 
-  mutating func number(_ name: String, _ value: some BinaryInteger, _ out: inout OutBuffer) {
-    if value != 0 { member(name, &out) { $0.append(String(value)) } }
-  }
-
   /// A member or cluster ID. In hexadecimal it is a string, which JSON tools cannot round.
-  mutating func id(_ name: String, _ value: UInt64, hex: Bool, _ out: inout OutBuffer) {
+  mutating func id(_ name: StaticString, _ value: UInt64, hex: Bool, _ out: inout OutBuffer) {
     if hex { text(name, String(value, radix: 16), &out) } else { number(name, value, &out) }
   }
 
-  mutating func boolean(_ name: String, _ value: Bool, _ out: inout OutBuffer) {
+  mutating func boolean(_ name: StaticString, _ value: Bool, _ out: inout OutBuffer) {
     if value { member(name, &out) { $0.append("true") } }
   }
 
-  mutating func bytes(_ name: String, _ value: [UInt8], _ out: inout OutBuffer) {
-    if !value.isEmpty {
-      member(name, &out) {
-        $0.append(byte: UInt8(ascii: "\""))
-        Base64.encode(value, into: &$0)
-        $0.append(byte: UInt8(ascii: "\""))
-      }
-    }
+  mutating func bytes(_ name: StaticString, _ value: [UInt8], _ out: inout OutBuffer) {
+    if !value.isEmpty { member(name, &out) { JSONText.bytes(value, &$0) } }
   }
 
-  mutating func text(_ name: String, _ value: String, _ out: inout OutBuffer) {
-    if !value.isEmpty { member(name, &out) { $0.appendJSONString(Array(value.utf8), escapingHTML: true) } }
+  mutating func text(_ name: StaticString, _ value: String, _ out: inout OutBuffer) {
+    if !value.isEmpty { member(name, &out) { $0.appendJSONString(value) } }
   }
 
   mutating func members(of header: ResponseHeader, hex: Bool = false, _ out: inout OutBuffer) {
@@ -47,11 +34,15 @@ struct JSONObject {
     number("revision", header.revision, &out)
     number("raft_term", header.raftTerm, &out)
   }
-
-  mutating func close(_ out: inout OutBuffer) { out.append(isFirst ? "{}" : "}") }
 }
 
 enum JSONText {
+  static func bytes(_ bytes: [UInt8], _ out: inout OutBuffer) {
+    out.append("\"")
+    bytes.withBytes { Base64.encode($0, into: &out) }
+    out.append("\"")
+  }
+
   static func array<Element>(
     _ elements: [Element], _ out: inout OutBuffer, _ append: (Element, inout OutBuffer) -> Void
   ) {

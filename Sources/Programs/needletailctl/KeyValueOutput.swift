@@ -14,17 +14,42 @@ struct KeyValueOutput {
 
   func range(_ response: RangeResponse) {
     switch format {
-    case .simple:
-      if countOnly { return StandardOutput.write("\(response.count)\n") }
-      for pair in response.kvs { simple(pair) }
-    case .json:
-      StandardOutput.writeLine { out in json(response, &out) }
+    case .simple where countOnly: StandardOutput.write("\(response.count)\n")
+    case .json: StandardOutput.writeLine { out in json(response, &out) }
+    case .table: table(response)
+    case .simple, .fields:
+      chunk(response.kvs, header: response.header)
+      endOfChunks(response)
+    }
+  }
+
+  /// Prints a part of a range. The first part comes with the header, and in JSON it must have a pair.
+  func chunk(_ pairs: [KeyValue], header: ResponseHeader?) {
+    switch format {
+    case .simple, .table: pairs.forEach(simple)
     case .fields:
-      fields(response.header)
-      for pair in response.kvs { fields(pair, "") }
-      StandardOutput.write("\"More\" : \(response.more)\n\"Count\" : \(response.count)\n")
-    case .table:
-      table(response)
+      if let header { fields(header) }
+      for pair in pairs { fields(pair, "") }
+    case .json:
+      StandardOutput.write { out in
+        if let header {
+          out.append(#"{"header":"#)
+          json(header, &out)
+        }
+        for at in pairs.indices {
+          out.append(at == 0 && header != nil ? #","kvs":["# as StaticString : ",")
+          json(pairs[at], &out)
+          StandardOutput.flushIfFull(&out)
+        }
+      }
+    }
+  }
+
+  func endOfChunks(_ response: RangeResponse) {
+    switch format {
+    case .simple, .table: break
+    case .fields: StandardOutput.write("\"More\" : \(response.more)\n\"Count\" : \(response.count)\n")
+    case .json: StandardOutput.write("]\(response.more ? #","more":true"# : ""),\"count\":\(response.count)}\n")
     }
   }
 
@@ -156,7 +181,7 @@ struct KeyValueOutput {
   }
 
   private func line(_ bytes: [UInt8], _ out: inout OutBuffer) {
-    if hex { out.appendHex(bytes) } else { bytes.withUnsafeBytes { out.append($0) } }
+    bytes.withBytes { if hex { out.append($0, as: .goHex) } else { out.append($0) } }
     out.append("\n")
   }
 
@@ -173,24 +198,34 @@ struct KeyValueOutput {
     object.close(&out)
   }
 
-  private func json(_ name: String, _ pairs: [KeyValue], _ object: inout JSONObject, _ out: inout OutBuffer) {
+  private func json(_ name: StaticString, _ pairs: [KeyValue], _ object: inout JSONObject, _ out: inout OutBuffer) {
     guard !pairs.isEmpty else { return }
     object.member(name, &out) { out in
-      JSONText.array(pairs, &out) { pair, out in json(pair, &out) }
+      JSONText.array(pairs, &out) { pair, out in
+        json(pair, &out)
+        StandardOutput.flushIfFull(&out)
+      }
     }
   }
 
   private func fields(_ header: ResponseHeader) { FieldLines.header(header) }
 
-  func fields(_ pair: KeyValue, _ prefix: String) {
+  func fields(_ pair: KeyValue, _ prefix: StaticString) {
     StandardOutput.write { out in
-      out.append("\"\(prefix)Key\" : ")
-      out.appendQuoted(pair.key)
-      out.append("\n\"\(prefix)CreateRevision\" : \(pair.createRevision)\n")
-      out.append("\"\(prefix)ModRevision\" : \(pair.modRevision)\n\"\(prefix)Version\" : \(pair.version)\n")
-      out.append("\"\(prefix)Value\" : ")
-      out.appendQuoted(pair.value)
-      out.append("\n\"\(prefix)Lease\" : \(pair.lease)\n")
+      @inline(__always) func line(_ name: StaticString, _ value: (inout OutBuffer) -> Void) {
+        out.append("\"")
+        out.append(prefix)
+        out.append(name)
+        out.append("\" : ")
+        value(&out)
+        out.append("\n")
+      }
+      line("Key") { $0.appendQuoted(pair.key) }
+      line("CreateRevision") { $0.append(decimal: pair.createRevision) }
+      line("ModRevision") { $0.append(decimal: pair.modRevision) }
+      line("Version") { $0.append(decimal: pair.version) }
+      line("Value") { $0.appendQuoted(pair.value) }
+      line("Lease") { $0.append(decimal: pair.lease) }
     }
   }
 
@@ -210,10 +245,7 @@ struct KeyValueOutput {
 
   /// Escapes the bytes that would break the table's layout.
   private func cell(_ bytes: [UInt8]) -> String {
-    var text = OutBuffer()
-    defer { text.free() }
-    if hex { text.appendHex(bytes) } else { text.appendQuotedContents(bytes) }
-    return String(decoding: text.bytes, as: UTF8.self)
+    hex ? Escapes.goHex.text(of: bytes) : String(building: { out in bytes.withBytes { out.appendGoEscaped($0) } })
   }
 }
 

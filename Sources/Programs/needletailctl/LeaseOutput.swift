@@ -9,10 +9,7 @@ struct LeaseOutput {
   /// header.
   var isProtobuf = false
 
-  static func hex(_ id: Int64) -> String {
-    let digits = String(UInt64(bitPattern: id), radix: 16)
-    return String(repeating: "0", count: 16 - digits.count) + digits
-  }
+  static func hex(_ id: Int64) -> String { zeroPadded(UInt64(bitPattern: id), to: 16, radix: 16) }
 
   func granted(_ response: LeaseResponse) {
     if isProtobuf { return StandardOutput.write(response.header) }
@@ -123,19 +120,14 @@ struct LeaseOutput {
     }
   }
 
-  private static func number(_ name: String, _ value: Int64, _ object: inout JSONObject, _ out: inout OutBuffer) {
-    object.member(name, &out) { $0.append(String(value)) }
+  private static func number(_ name: StaticString, _ value: Int64, _ object: inout JSONObject, _ out: inout OutBuffer) {
+    object.member(name, &out) { $0.append(decimal: value) }
   }
 
   /// Go encodes an empty key list as null.
   private static func keys(_ keys: [[UInt8]], _ out: inout OutBuffer) {
     guard !keys.isEmpty else { return out.append("null") }
-    for (at, key) in keys.enumerated() {
-      out.append(at == 0 ? "[\"" : ",\"")
-      Base64.encode(key, into: &out)
-      out.append("\"")
-    }
-    out.append("]")
+    JSONText.array(keys, &out, JSONText.bytes)
   }
 
   private func fields(_ header: ResponseHeader, _ numbers: [(String, Int64)]) {

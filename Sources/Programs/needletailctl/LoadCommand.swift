@@ -61,7 +61,7 @@ enum LoadCommand {
       try loader.skip(UInt64(skip))
       try loader.load()
     } catch { failure = error }
-    loader.progress.finish(loader.stored, file)
+    loader.showProgress(isLast: true)
     StandardOutput.write("loaded \(loader.stored)\n")
     guard let failure else { return }
     throw failure.adding("\(loader.stored) lines are confirmed as stored; resume with --skip \(loader.stored)")
@@ -104,7 +104,8 @@ final class Loader {
   static let bytesWindow = 16 << 20
 
   private(set) var stored: UInt64 = 0
-  var progress = Progress()
+  private var skipped: UInt64 = 0
+  private var progress = ProgressLine(verb: "")
 
   private let records: InputRecords
   private var file: InputFile { records.file }
@@ -144,7 +145,12 @@ final class Loader {
       lineNumber += 1
       stored += 1
     }
-    progress.begin(stored)
+    (skipped, progress) = (stored, ProgressLine(verb: ""))
+  }
+
+  func showProgress(isLast: Bool = false) {
+    progress.show(lines: stored, skipped: min(skipped, stored), of: file, isLast: isLast)
+    if isLast { progress.end() }
   }
 
   func load() throws(Failure) {
@@ -153,7 +159,7 @@ final class Loader {
       while try records.next() {
         try records.reader.withEntry { (key, value) throws(Failure) in try submit(key, value) }
         try receiveResponses(downTo: window - 1)
-        progress.update(stored, file)
+        showProgress()
       }
     } catch {
       // An input error does not cancel the puts in flight. Wait for them before reporting it.

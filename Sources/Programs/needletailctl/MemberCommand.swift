@@ -135,7 +135,7 @@ enum MemberCommand {
       switch response.result {
       case .success: StandardOutput.write("Finished defragmenting etcd member[\(endpoint.text)]\n")
       case .failure(let error):
-        StandardError.write("Failed to defragment etcd member[\(endpoint.text)] (\(error))\n")
+        printError("Failed to defragment etcd member[\(endpoint.text)] (\(error))")
         failed = true
       }
     }
@@ -217,9 +217,10 @@ struct MemberOutput {
     var object = JSONObject()
     object.id("ID", member.id, hex: hex, &out)
     object.text("name", member.name, &out)
-    for (name, urls) in [("peerURLs", member.peerURLs), ("clientURLs", member.clientURLs)] where !urls.isEmpty {
+    for (name, urls) in [("peerURLs" as StaticString, member.peerURLs), ("clientURLs", member.clientURLs)]
+    where !urls.isEmpty {
       object.member(name, &out) { out in
-        JSONText.array(urls, &out) { $1.appendJSONString(Array($0.utf8), escapingHTML: true) }
+        JSONText.array(urls, &out) { $1.appendJSONString($0) }
       }
     }
     object.boolean("isLearner", member.isLearner, &out)

@@ -32,14 +32,11 @@ enum PasswordInput {
   /// input may be the value for a put.
   private static func readLine() -> [UInt8]? {
     var line: [UInt8] = []
-    var byte: UInt8 = 0
-    while true {
-      let count = read(STDIN_FILENO, &byte, 1)
-      if count < 0, errno == EINTR { continue }
-      guard count == 1 else { return line.isEmpty ? nil : line }
+    while let byte = try? File<SystemError>.standardInput.read(1).first {
       if byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") { return line }
       line.append(byte)
     }
+    return line.isEmpty ? nil : line
   }
 
   /// Requires valid UTF-8. Lossy decoding would map all invalid bytes to one character, and so change passwords.

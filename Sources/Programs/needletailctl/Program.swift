@@ -2,6 +2,7 @@
 
 import CArguments
 import Glibc
+import NeedletailSystem
 
 enum Program {
   /// The arguments after the program's name, as bytes: keys and values need not be UTF-8.
@@ -34,8 +35,8 @@ enum Program {
     switch failure {
     case .usage(let why, let command):
       let name = (["needletailctl"] + command.words).joined(separator: " ")
-      StandardError.write("Error: \(why)\nRun '\(name) --help' for usage.\n")
-    case .message(let why, _): StandardError.write("Error: \(why)\n")
+      printError("Error: \(why)\nRun '\(name) --help' for usage.")
+    case .message(let why, _): printError("Error: \(why)")
     case .reported: break
     }
   }

@@ -9,14 +9,13 @@ import NeedletailSnapshotTools
 
 enum Reload {
   static func run(_ file: InputFile, prefix: [UInt8], _ line: ParsedLine, _ options: GlobalOptions) throws(Failure) {
-    var progress = Progress()
-    progress.begin(0)
-    defer { progress.erase() }
+    let progress = ProgressLine(verb: "")
+    defer { progress.end(erasing: true) }
     let client = options.makeClient()
     let plan: ReloadPlan
     do {
-      plan = try ReloadPlan(file, prefix: prefix, &progress)
-      try plan.compare(with: client, &progress)
+      plan = try ReloadPlan(file, prefix: prefix, progress)
+      try plan.compare(with: client, progress)
     } catch { throw error.adding("nothing was changed") }
 
     // An input that was truncated at the end of a line is valid, so only its size can give it away.
@@ -26,24 +25,23 @@ enum Reload {
         check that it is complete, and use --force to delete more than half of the keys
         """
       guard line.isOn(.dryRun) else { throw Failure.message(why).adding("nothing was changed") }
-      progress.erase()
-      StandardError.write("Warning: \(why)\n")
+      progress.end(erasing: true)
+      printError("Warning: \(why)")
     }
     if !line.isOn(.dryRun) {
-      try apply(plan, TransactionWriter(client, limits: options.limits, adapts: true), &progress)
+      try apply(plan, TransactionWriter(client, limits: options.limits, adapts: true), progress)
     }
     StandardOutput.write("added \(plan.added), changed \(plan.changed), deleted \(plan.deleted)\n")
   }
 
-  private static func apply(_ plan: ReloadPlan, _ writer: TransactionWriter, _ progress: inout Progress) throws(Failure)
-  {
+  private static func apply(_ plan: ReloadPlan, _ writer: TransactionWriter, _ progress: ProgressLine) throws(Failure) {
     let total = plan.added + plan.changed + plan.deleted
     var state: String { "\(writer.confirmed) of \(total) changes are confirmed" }
     func write(_ rows: RowFile, as operation: (ReloadPlan.Pair) -> TxnOperation) throws {
       let run = try rows.endRun()
       while let row = try run.next() {
         try writer.add(operation(row))
-        progress.update(state)
+        progress.show(state)
       }
       try writer.flush()
     }

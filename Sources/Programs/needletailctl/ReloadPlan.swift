@@ -27,7 +27,7 @@ final class ReloadPlan {
   private let input: SortedRows
 
   /// Reads and validates the whole input.
-  init(_ file: InputFile, prefix: [UInt8], _ progress: inout Progress) throws(Failure) {
+  init(_ file: InputFile, prefix: [UInt8], _ progress: ProgressLine) throws(Failure) {
     self.prefix = prefix
     (puts, deletions) = (try TemporaryRows.makeFile(), try TemporaryRows.makeFile())
     let sorter = RowSorter(try TemporaryRows.makeFile())
@@ -40,17 +40,17 @@ final class ReloadPlan {
         }
         do throws(SnapshotError) { try sorter.add(key: key, value: value) } catch { throw TemporaryRows.failure(error) }
       }
-      progress.update(sorter.count, file)
+      progress.show(lines: sorter.count, of: file)
     }
     do { input = try sorter.sorted() } catch { throw TemporaryRows.failure(error) }
   }
 
-  func compare(with client: BlockingClient, _ progress: inout Progress) throws(Failure) {
+  func compare(with client: BlockingClient, _ progress: ProgressLine) throws(Failure) {
     var fileError: SnapshotError?
     do {
       try client.readRange(RangeRequest(.prefix(prefix))) { pairs in
         do throws(SnapshotError) { for pair in pairs { try compare(pair) } } catch { fileError = error }
-        progress.update("compared \(existing) keys")
+        progress.show("compared \(existing) keys")
         return fileError == nil
       }
     } catch { throw .client(error) }
@@ -58,7 +58,7 @@ final class ReloadPlan {
       if let fileError { throw fileError }
       while let pair = try nextPair() {
         try put(pair, isNew: true)
-        progress.update("found \(added) new keys")
+        progress.show("found \(added) new keys")
       }
     } catch { throw TemporaryRows.failure(error) }
   }
@@ -98,13 +98,8 @@ final class ReloadPlan {
 
 /// The temporary files of a reload.
 enum TemporaryRows {
-  /// The default is not /tmp, which is often in memory.
-  private static var directory: String {
-    getenv("TMPDIR").flatMap { $0.pointee == 0 ? nil : String(cString: $0) } ?? "/var/tmp"
-  }
-
   static func makeFile() throws(Failure) -> RowFile {
-    do { return try RowFile(beside: directory + "/needletailctl") } catch { throw failure(error) }
+    do { return try RowFile(beside: temporaryDirectory() + "/needletailctl") } catch { throw failure(error) }
   }
 
   static func failure(_ error: SnapshotError) -> Failure {
@@ -115,7 +110,8 @@ enum TemporaryRows {
       default: error.description
       }
     return .message(
-      "can't use a temporary file in \(directory): \(why); set TMPDIR to a directory with space for twice the input")
+      "can't use a temporary file in \(temporaryDirectory()): \(why); set TMPDIR to a directory with space for twice the input"
+    )
   }
 }
 

@@ -69,7 +69,7 @@ enum SnapshotCommand {
         return
       } catch {
         guard case .reported = error else { throw error }
-        StandardError.write("cannot resume \(path).part: the server no longer has that snapshot; restarting\n")
+        printError("cannot resume \(path).part: the server no longer has that snapshot; restarting")
       }
     }
     try receive(client, path, resuming: nil)
@@ -96,7 +96,7 @@ enum SnapshotCommand {
   private static func sendToStandardOutput(_ client: BlockingClient) throws(Failure) {
     var (failure, bytes) = (SnapshotError?.none, 0)
     func send(_ piece: UnsafeRawBufferPointer) -> Bool {
-      do { try AtomicFile.writeToStandardOutput(piece) } catch { failure = error }
+      do { try File<SnapshotError>.standardOutput.write(piece) } catch { failure = error }
       bytes += piece.count
       return failure == nil
     }
@@ -104,7 +104,7 @@ enum SnapshotCommand {
       if try !client.streamSnapshot({ send($0.blob) }) { try client.readSnapshot { $0.bytes.withUnsafeBytes(send) } }
     } catch { throw .client(error) }
     if let failure { throw .unsaved(failure) }
-    StandardError.write("Snapshot of \(bytes) bytes written to standard output\n")
+    printError("Snapshot of \(bytes) bytes written to standard output")
   }
 
   /// Throws `reported` if the server no longer has the snapshot to resume.
@@ -113,7 +113,7 @@ enum SnapshotCommand {
   ) throws(Failure) {
     var file: AtomicFile?
     var failure: SnapshotError?
-    var bar = SnapshotBar("saved")
+    let bar = ProgressLine(verb: "saved")
     var revision: Int64 = 0
     do throws(ClientError) {
       try client.readSnapshot(resuming?.id ?? 0, from: resuming?.bytes ?? 0) { piece in
@@ -151,7 +151,7 @@ enum SnapshotCommand {
       try SnapshotReader(file.temporaryPath).verify()
       try file.commit()
     } catch { throw .message(AtomicFile.message(for: error)) }
-    StandardError.write("snapshot of revision \(revision), verified\n")
+    printError("snapshot of revision \(revision), verified")
     StandardOutput.write("Snapshot saved at \(path)\n")
   }
 
@@ -238,37 +238,5 @@ struct SnapshotStatus {
     case .table:
       StandardOutput.write(Table(headings: ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"], rows: [items]).text)
     }
-  }
-}
-
-/// Reports a snapshot's progress on standard error: a bar on a terminal, and periodic lines otherwise.
-struct SnapshotBar {
-  private let verb: String
-  private let startedAt = Instant.now
-  private var nextAt: NeedletailClient.Instant
-  private let isTerminal = StandardError.isTerminal
-  private var hasShown = false
-
-  init(_ verb: String) {
-    self.verb = verb
-    nextAt = Instant.now + .milliseconds(500)
-  }
-
-  mutating func show(_ progress: SnapshotProgress) {
-    let now = Instant.now
-    guard now >= nextAt else { return }
-    nextAt = now + (isTerminal ? .milliseconds(200) : .seconds(2))
-    hasShown = true
-    let percent = progress.percent
-    let seconds = max(1e-3, Double((now - startedAt).wholeNanoseconds) / 1e9)
-    let rate = SizeText.format(Int64(exactly: (Double(progress.bytes) / seconds).rounded(.down)) ?? .max)
-    let text = "\(percent)%, \(SizeText.format(Int64(clamping: progress.bytes))) \(verb), \(rate)/s"
-    let filled = max(0, min(25, percent / 4))
-    let bar = String(repeating: "#", count: filled) + String(repeating: ".", count: 25 - filled)
-    StandardError.write(isTerminal ? "\r[\(bar)] \(text)\u{1B}[K" : text + "\n")
-  }
-
-  func end() {
-    if isTerminal, hasShown { StandardError.write("\n") }
   }
 }

@@ -3,6 +3,7 @@
 import NeedletailMember
 import NeedletailSnapshot
 import NeedletailSnapshotTools
+import NeedletailSystem
 
 extension Command {
   static let snapshotExport = Command(
@@ -28,11 +29,10 @@ enum SnapshotExportCommand {
     let format = try GlobalOptions(line, connects: false).format
     let summary = try export(paths[0], to: paths[1])
     if summary.v2Nodes > 0 {
-      StandardError.write(
-        "Warning: v2 keys are not exported; the snapshot has \(summary.v2Nodes), counting directories\n")
+      printError("Warning: v2 keys are not exported; the snapshot has \(summary.v2Nodes), counting directories")
     }
     if summary.isAuthEnabled {
-      StandardError.write("Authentication is enabled. Tokens are not exported: clients must authenticate again\n")
+      printError("Authentication is enabled. Tokens are not exported: clients must authenticate again")
     }
     let (revision, size) = (summary.revision, summary.size)
     switch format {
@@ -48,13 +48,13 @@ enum SnapshotExportCommand {
   private static func export(_ snapshot: String, to path: String) throws(Failure) -> EtcdExport.Summary {
     let interruption = Interruption()
     var shown = EtcdExport.Stage.reading
-    var bar = SnapshotBar(verb(shown))
+    var bar = ProgressLine(verb: verb(shown))
     defer { bar.end() }
     do throws(SnapshotError) {
       return try EtcdExport.run(snapshot, to: path) { (stage, progress) in
         if stage != shown {
           bar.end()
-          (shown, bar) = (stage, SnapshotBar(verb(stage)))
+          (shown, bar) = (stage, ProgressLine(verb: verb(stage)))
         }
         bar.show(progress)
         return !interruption.hasCome

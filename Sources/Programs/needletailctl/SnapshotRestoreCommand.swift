@@ -6,6 +6,7 @@ import NeedletailMember
 import NeedletailNames
 import NeedletailSnapshot
 import NeedletailSnapshotTools
+import NeedletailSystem
 
 extension Command {
   static let snapshotRestore = Command(
@@ -44,7 +45,7 @@ extension Command {
     guard !name.isEmpty, !name.contains("/") else { throw Failure.message("--name must not be empty or contain '/'") }
     let directory = line.text(.dataDir) ?? "./\(name).needletail"
     guard !directory.isEmpty else { throw Failure.message("--data-dir must not be empty") }
-    var bar = SnapshotBar("read")
+    let bar = ProgressLine(verb: "read")
     let options = try restoreOptions(line, isMigration: EtcdSnapshot.isOne(path))
     let revision: UInt64
     do throws(RecoveryError) {
@@ -57,17 +58,17 @@ extension Command {
       throw failure(error, path)
     }
     bar.end()
-    if options.skipsHashCheck, EtcdSnapshot.isDatabaseCopy(path) { StandardError.write(databaseCopyWarning(path)) }
+    if options.skipsHashCheck, EtcdSnapshot.isDatabaseCopy(path) { printError(databaseCopyWarning(path)) }
     // This is etcdctl's text, which scripts match.
     for member in options.cluster.everybody {
-      StandardError.write("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]\n")
+      printError("added member \(member.name) [\(member.peerURLs.joined(separator: " "))]")
     }
     StandardOutput.write("Snapshot of revision \(revision) restored to \(directory)\n")
     if options.revisionBump > 0 {
-      StandardError.write(
+      printError(
         "The revision includes a bump of \(options.revisionBump), and earlier revisions are compacted. Another restore of "
           + "this or an older file would use the same revisions again: if clients have seen them, give it a larger --bump-revision "
-          + "and --mark-compacted\n")
+          + "and --mark-compacted")
     }
     if (try? UserTable.read(directory: directory))?.isEnabled == true {
       StandardOutput.write("Authentication is enabled: clients need the users and passwords of the snapshot\n")
@@ -80,7 +81,6 @@ extension Command {
     Warning: \(path) is a copy of etcd's database, not a snapshot. Acknowledged writes may be missing.
     If etcd was killed or is running, its newest writes are only in its WAL, which this command does not read.
     To keep them, start etcd, run `etcdctl snapshot save`, and restore that file instead.
-
     """
   }
 

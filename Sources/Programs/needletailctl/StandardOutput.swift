@@ -1,6 +1,5 @@
-// Buffered standard output and unbuffered standard error.
+// Buffered standard output.
 
-import Glibc
 import NeedletailMessages
 
 /// One thread writes at a time: the main thread, or a task that it waits for.
@@ -16,8 +15,11 @@ enum StandardOutput {
   /// Appends with `body`, and flushes once the buffer reaches 64 KiB.
   static func write(_ body: (inout OutBuffer) -> Void) {
     body(&pending)
-    if pending.count >= 1 << 16 { flush() }
+    flushIfFull(&pending)
   }
+
+  /// For the `body` of a long write.
+  static func flushIfFull(_ pending: inout OutBuffer) { if pending.count >= 1 << 16 { flush(&pending) } }
 
   static func writeLine(_ body: (inout OutBuffer) -> Void) {
     write { out in
@@ -29,34 +31,15 @@ enum StandardOutput {
   /// Writes out the buffer. Returns false if this or an earlier write failed, so that the output is incomplete.
   @discardableResult
   static func flush() -> Bool {
-    if !isBroken && !writeAll(STDOUT_FILENO, pending.bytes) {
-      isBroken = true
-      StandardError.write("Error: can't write to standard output: \(String(cString: strerror(errno)))\n")
-    }
-    pending.removeAll()
+    flush(&pending)
     return !isBroken
   }
-}
 
-enum StandardError {
-  static var isTerminal: Bool { isatty(STDERR_FILENO) == 1 }
-
-  static func write(_ text: String) {
-    var text = text
-    text.withUTF8 { _ = writeAll(STDERR_FILENO, UnsafeRawBufferPointer($0)) }
-  }
-}
-
-/// Writes all bytes, continuing after partial writes.
-private func writeAll(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Bool {
-  var rest = bytes
-  while !rest.isEmpty {
-    let written = write(descriptor, rest.baseAddress, rest.count)
-    if written > 0 {
-      rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(written))
-    } else if errno != EINTR {
-      return false
+  private static func flush(_ pending: inout OutBuffer) {
+    do throws(SystemError) { if !isBroken { try File<SystemError>.standardOutput.write(pending.bytes) } } catch {
+      isBroken = true
+      printError("Error: can't write to standard output: \(error.reason)")
     }
+    pending.removeAll()
   }
-  return true
 }

@@ -12,7 +12,7 @@ final class StreamedSnapshot {
   private var file: AtomicFile?
   private var failure: SnapshotError?
   private var bytes: UInt64 = 0
-  private var bar = SnapshotBar("saved")
+  private let bar = ProgressLine(verb: "saved")
 
   init(_ path: String) { self.path = path }
 

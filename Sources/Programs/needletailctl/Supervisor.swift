@@ -33,7 +33,7 @@ struct Supervisor: Sendable {
     pthread_sigmask(SIG_BLOCK, &all, &before)
     let isConnected = socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0
     (process, input) = (isConnected ? nt_fork_supervisor("lock-supervisor", Self.lossSignal) : -1, ends[1])
-    guard process >= 0 else { throw .message("fork/exec: \(String(cString: strerror(errno)).lowercased())") }
+    guard process >= 0 else { throw .message("fork/exec: \(systemMessage(errno).lowercased())") }
     close(ends[process == 0 ? 1 : 0])
     if process == 0 { _exit(supervise(program, input: ends[0])) }
     pthread_sigmask(SIG_SETMASK, &before, nil)
@@ -78,7 +78,7 @@ struct Supervisor: Sendable {
     } catch {
       failure = error
     }
-    if let failure { StandardError.write("Error: \(failure.why)\n") }
+    if let failure { printError("Error: \(failure.why)") }
     return failure?.status ?? 0
   }
 
@@ -121,22 +121,11 @@ struct Supervisor: Sendable {
 
   private static func childrenByParent() -> [pid_t: [pid_t]] {
     // The /proc of another PID namespace would name the wrong processes.
-    var link = [CChar](repeating: 0, count: 16)
-    let count = max(0, readlink("/proc/self", &link, 16))
-    let own = link[..<count].withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
-    guard pid_t(own) == getpid(), let directory = opendir("/proc") else { return [:] }
-    defer { closedir(directory) }
+    guard resolvedPath("/proc/self") == "/proc/\(getpid())" else { return [:] }
     var children: [pid_t: [pid_t]] = [:]
-    while let entry = readdir(directory) {
-      guard
-        let process = pid_t(
-          withUnsafeBytes(of: &entry.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) })
-      else { continue }
-      let descriptor = open("/proc/\(process)/stat", O_RDONLY | O_CLOEXEC)
-      guard descriptor >= 0 else { continue }
-      defer { close(descriptor) }
+    for process in ((try? File<SystemError>.names(in: "/proc")) ?? []).compactMap({ pid_t($0) }) {
       // "PID (NAME) STATE PARENT ...", where the name may contain anything.
-      let line = (try? InputFile.readAll(descriptor)) ?? []
+      let line = (try? File<SystemError>("/proc/\(process)/stat").read(4096)) ?? []
       let fields = line.split(separator: UInt8(ascii: ")")).last?.split(separator: UInt8(ascii: " ")) ?? []
       guard fields.count > 1, let parent = pid_t(String(decoding: fields[1], as: UTF8.self)) else { continue }
       children[parent, default: []].append(process)

@@ -10,7 +10,7 @@ struct Table {
     }
     let rule = "+" + widths.map { String(repeating: "-", count: $0 + 2) + "+" }.joined() + "\n"
     var text = rule + line(headings, widths, centred) + rule
-    for row in rows { text += line(row, widths, rightAligned) }
+    for row in rows { text += line(row, widths) { $0.padded(to: $1, alignsRight: true) } }
     return text + rule
   }
 
@@ -21,9 +21,5 @@ struct Table {
   private func centred(_ text: String, _ width: Int) -> String {
     let room = max(0, width - text.count)
     return String(repeating: " ", count: room / 2) + text + String(repeating: " ", count: room - room / 2)
-  }
-
-  private func rightAligned(_ text: String, _ width: Int) -> String {
-    String(repeating: " ", count: max(0, width - text.count)) + text
   }
 }

@@ -1,4 +1,4 @@
-// Formats bytes, sizes and durations exactly as etcdctl does in Go.
+// Formats sizes and durations exactly as etcdctl does in Go.
 
 import NeedletailMessages
 
@@ -22,12 +22,7 @@ enum DurationText {
 
   /// `value / unit` with as many decimals as needed.
   private static func decimal(_ value: Int64, _ unit: Int64) -> String {
-    let fraction = value % unit
-    if fraction == 0 { return "\(value / unit)" }
-    var digits = String(fraction)
-    digits = String(repeating: "0", count: String(unit).count - 1 - digits.count) + digits
-    while digits.last == "0" { digits.removeLast() }
-    return "\(value / unit).\(digits)"
+    "\(value / unit)" + fractionText(value % unit, digits: String(unit).count - 1)
   }
 
   /// Parses Go's syntax, such as `1m30s` or `1.5h`. Returns nil if the text is invalid or the duration is negative.
@@ -53,90 +48,4 @@ enum SizeText {
     if tenths < 100 { return "\(Int(tenths) / 10).\(Int(tenths) % 10) \(units[unit])" }
     return "\(Int((tenths / 10).rounded(.toNearestOrEven))) \(units[unit])"
   }
-}
-
-extension OutBuffer {
-  /// `\x66\x6f`: every byte in hexadecimal.
-  mutating func appendHex(_ bytes: [UInt8]) {
-    for byte in bytes {
-      append("\\x")
-      append(byte: hexDigit(byte >> 4))
-      append(byte: hexDigit(byte & 15))
-    }
-  }
-
-  /// Quotes like Go's %q. Printable characters are unchanged, invalid UTF-8 bytes become \x.., and other characters get
-  /// escapes such as \u....
-  mutating func appendQuoted(_ bytes: [UInt8]) {
-    append(byte: UInt8(ascii: "\""))
-    appendQuotedContents(bytes)
-    append(byte: UInt8(ascii: "\""))
-  }
-
-  mutating func appendQuotedContents(_ bytes: [UInt8]) {
-    var at = 0
-    while at < bytes.count {
-      let (scalar, size) = decodeScalar(bytes, at)
-      if let scalar {
-        appendQuoted(scalar, bytes[at..<at + size])
-      } else {
-        append("\\x")
-        append(byte: hexDigit(bytes[at] >> 4))
-        append(byte: hexDigit(bytes[at] & 15))
-      }
-      at += size
-    }
-  }
-
-  private mutating func appendQuoted(_ scalar: Unicode.Scalar, _ bytes: ArraySlice<UInt8>) {
-    switch scalar {
-    case "\"": append("\\\"")
-    case "\\": append("\\\\")
-    case "\u{7}": append("\\a")
-    case "\u{8}": append("\\b")
-    case "\u{C}": append("\\f")
-    case "\n": append("\\n")
-    case "\r": append("\\r")
-    case "\t": append("\\t")
-    case "\u{B}": append("\\v")
-    case _ where isPrintable(scalar): bytes.withUnsafeBytes { append($0) }
-    case _ where scalar.value < 0x80: appendHexNumber("\\x", scalar.value, digits: 2)
-    case _ where scalar.value < 0x1_0000: appendHexNumber("\\u", scalar.value, digits: 4)
-    default: appendHexNumber("\\U", scalar.value, digits: 8)
-    }
-  }
-
-  private mutating func appendHexNumber(_ prefix: String, _ value: UInt32, digits: Int) {
-    append(prefix)
-    for place in (0..<digits).reversed() {
-      append(byte: hexDigit(UInt8(truncatingIfNeeded: value >> UInt32(4 * place)) & 15))
-    }
-  }
-}
-
-private func hexDigit(_ value: UInt8) -> UInt8 {
-  value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + value - 10
-}
-
-/// Go's unicode.IsPrint: letters, marks, numbers, punctuation, symbols and the ASCII space.
-private func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
-  if scalar.isASCII { return scalar.value >= 0x20 && scalar.value < 0x7F }
-  switch scalar.properties.generalCategory {
-  case .control, .format, .surrogate, .privateUse, .unassigned, .spaceSeparator, .lineSeparator, .paragraphSeparator:
-    return false
-  default:
-    return true
-  }
-}
-
-/// Returns the scalar at `at` and its length in bytes. For invalid UTF-8 it returns nil and 1, as Go skips one byte.
-private func decodeScalar(_ bytes: [UInt8], _ at: Int) -> (Unicode.Scalar?, Int) {
-  let first = bytes[at]
-  if first < 0x80 { return (Unicode.Scalar(first), 1) }
-  let size = first >= 0xF0 ? 4 : first >= 0xE0 ? 3 : 2
-  let window = bytes[at..<min(at + size, bytes.count)]
-  guard let text = String(validating: window, as: UTF8.self), let scalar = text.unicodeScalars.first,
-    UTF8.width(scalar) == window.count
-  else { return (nil, 1) }
-  return (scalar, window.count)
 }

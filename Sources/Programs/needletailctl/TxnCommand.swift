@@ -31,15 +31,15 @@ enum TxnCommand {
     let options = try GlobalOptions(line, protobuf: true)
     if options.format == .table { throw KeyValueOutput.noTable }
     let input = try InputFile([UInt8(ascii: "-")])
-    var lines = LineReader(lineMax: InputFile.longestLine, read: input.read)
+    let lines = LineReader(read: input.read)
     let prompts = line.isOn(.interactive)
     var request = TxnRequest()
     prompt("compares:", prompts)
-    while let text = try nextLine(&lines, of: input) { request.comparisons.append(try TxnScript.comparison(text)) }
+    while let text = try nextLine(lines, of: input) { request.comparisons.append(try TxnScript.comparison(text)) }
     prompt("success requests (get, put, del):", prompts)
-    while let text = try nextLine(&lines, of: input) { request.success.append(try TxnScript.operation(text)) }
+    while let text = try nextLine(lines, of: input) { request.success.append(try TxnScript.operation(text)) }
     prompt("failure requests (get, put, del):", prompts)
-    while let text = try nextLine(&lines, of: input) { request.failure.append(try TxnScript.operation(text)) }
+    while let text = try nextLine(lines, of: input) { request.failure.append(try TxnScript.operation(text)) }
     let response: TxnResponse
     let client = options.makeClient()
     do { response = try client.txn(request) } catch { throw .client(error) }
@@ -55,11 +55,11 @@ enum TxnCommand {
 
   /// Returns the next line, trimmed, or nil for the empty line that ends a section. End of file is an error, because a
   /// truncated script must not run.
-  private static func nextLine(_ lines: inout LineReader, of input: InputFile) throws(Failure) -> [UInt8]? {
-    let next = try input.reading { () throws(DumpError) in try lines.next() }
+  private static func nextLine(_ lines: LineReader, of input: InputFile) throws(Failure) -> [UInt8]? {
+    let next = try input.reading { () throws(DumpError) in try lines.next(max: InputFile.longestLine) }
     guard let line = next else { throw .input("EOF before the empty line that ends a section") }
     // Each line becomes a request of a few hundred bytes, so short ones count too.
-    guard input.position + 256 * Int64(lines.line) <= 2 * InputFile.requestBytesMax else {
+    guard input.position + 256 * lines.line <= 2 * InputFile.requestBytesMax else {
       throw InputFile.tooLarge
     }
     let text = TxnScript.trim([UInt8](line))

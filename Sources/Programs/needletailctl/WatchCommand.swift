@@ -135,7 +135,7 @@ private final class WatchLoop {
       // Flush first, so that earlier events appear before the error.
       StandardOutput.flush()
       let reason = response.compactRevision != 0 ? ClientError.compacted(0).description : response.cancelReason
-      StandardError.write("watch was canceled (\(reason))\n")
+      printError("watch was canceled (\(reason))")
     }
     if response.isProgress { StandardOutput.write("progress notify: \(response.header.revision)\n") }
     output.show(response)
@@ -151,14 +151,14 @@ private final class WatchLoop {
     ]
     guard let trouble = ChildProcess.run(program, variables: variables.map { Array($0.utf8) }) else { return }
     let words = program.map { ChildProcess.quoted($0) }.joined(separator: " ")
-    StandardError.write("command [\(words)] error (\(trouble.why))\n")
+    printError("command [\(words)] error (\(trouble.why))")
     failure = .reported()
   }
 
   private func end(_ error: ClientError) {
     // A size limit ends the watch without a response, whose reason `take` would print.
     if case .server(let status) = error, status.code == .resourceExhausted {
-      StandardError.write("watch was canceled (\(status.message))\n")
+      printError("watch was canceled (\(status.message))")
     }
     // In interactive mode, the other watches continue.
     if isInteractive, case .server = error { return }
@@ -191,13 +191,12 @@ private final class WatchLoop {
   private func readInput(_ environment: WatchEnvironment) throws(Failure) {
     var entry = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
     guard poll(&entry, 1, 0) > 0 else { return }
-    var bytes = [UInt8](repeating: 0, count: 4096)
-    let count = read(STDIN_FILENO, &bytes, bytes.count)
-    if count < 0, errno == EINTR { return }
-    guard count > 0 else {
-      throw .input("Error reading watch request line: \(count == 0 ? "EOF" : String(cString: strerror(errno)))")
+    let bytes: [UInt8]
+    do { bytes = try File<SystemError>.standardInput.readChunk(4096) } catch {
+      throw .input("Error reading watch request line: \(error.reason)")
     }
-    input += bytes[..<count]
+    guard !bytes.isEmpty else { throw .input("Error reading watch request line: EOF") }
+    input += bytes
     while let end = input.firstIndex(of: UInt8(ascii: "\n")) {
       let line = Array(input[..<end])
       input.removeFirst(end + 1)
@@ -209,19 +208,19 @@ private final class WatchLoop {
     let text = String(decoding: line, as: UTF8.self)
     let words = try TxnScript.words(line)
     switch words.first.map({ String(decoding: $0, as: UTF8.self) }) {
-    case nil: StandardError.write("Invalid command: \(text) (watch and progress supported)\n")
+    case nil: printError("Invalid command: \(text) (watch and progress supported)")
     case "watch":
       guard words.count > 1 || environment.key != nil else {
-        return StandardError.write("Invalid command \(text) (command type or key is not provided)\n")
+        return printError("Invalid command \(text) (command type or key is not provided)")
       }
       begin(try WatchLine(try Command.watch.parse(Array(words.dropFirst())), environment))
     case "progress": session.requestProgress()
     case "cancel":
       guard words.count == 2, let number = Int(String(decoding: words[1], as: UTF8.self)),
         number > 0, number <= watches.count
-      else { return StandardError.write("Invalid command \(text) (no such watch)\n") }
+      else { return printError("Invalid command \(text) (no such watch)") }
       session.cancel(watches[number - 1])
-    default: StandardError.write("Invalid command \(text) (only support watch)\n")
+    default: printError("Invalid command \(text) (only support watch)")
     }
   }
 }

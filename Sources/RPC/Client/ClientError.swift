@@ -46,8 +46,7 @@ import NeedletailMessages
 
   /// The message for an errno, with a lowercase first letter.
   package static func systemText(_ code: Int32) -> String {
-    guard let text = strerror(code) else { return "error \(code)" }
-    let sentence = String(cString: text)
+    let sentence = systemMessage(code)
     return sentence.prefix(1).lowercased() + sentence.dropFirst()
   }
 }

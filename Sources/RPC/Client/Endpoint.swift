@@ -50,23 +50,25 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
       address = .unix(path: String(path))
       return
     }
-    if let scheme = rest.firstRange(of: "://") {
-      let name = rest[..<scheme.lowerBound]
+    if case let name = rest.prefix(while: { $0 != ":" }), rest[name.endIndex...].hasPrefix("://") {
       guard name == "http" || name == "https" else { throw .invalidEndpoint(text, "unknown scheme \"\(name)\"") }
-      rest = rest[scheme.upperBound...]
-      self.scheme = name == "https" ? .secure : .plain
+      rest = rest[name.endIndex...].dropFirst(3)
+      scheme = name == "https" ? .secure : .plain
     } else {
       scheme = .none
     }
     security = scheme == .secure ? .standard : nil
     if rest.last == "/" { rest = rest.dropLast() }
-    guard !rest.contains("/") else { throw .invalidEndpoint(text, "the address must not include a path") }
-    let (host, port) = try Endpoint.split(rest, text)
-    guard !host.isEmpty || rest.first == ":", !host.utf8.contains(0) else {
+    let place: HostPort
+    do { place = try HostPort(rest, defaultPort: Self.defaultPort) } catch {
+      throw .invalidEndpoint(text, error.reason)
+    }
+    guard place.port > 0 else { throw .invalidEndpoint(text, HostPort.invalidPort.reason) }
+    guard !place.host.isEmpty || rest.first == ":", !place.host.utf8.contains(0) else {
       throw .invalidEndpoint(text, "the host is missing")
     }
     // An address without a host refers to the local host, as in Go.
-    address = .network(host: host.isEmpty ? "127.0.0.1" : String(host), port: port)
+    address = .network(host: place.host.isEmpty ? "127.0.0.1" : place.host, port: place.port)
   }
 
   /// Parses a comma-separated list of at least one endpoint. Surrounding spaces and empty items are ignored.
@@ -95,41 +97,15 @@ public struct Endpoint: Sendable, Equatable, CustomStringConvertible {
     for scheme in ["unixs://", "unixs:"] where text.hasPrefix(scheme) { return (text.dropFirst(scheme.count), .secure) }
     return nil
   }
-
-  /// Splits `host:port`. An IPv6 host is in brackets.
-  private static func split(_ text: Substring, _ whole: String) throws(ClientError) -> (Substring, UInt16) {
-    var host = text
-    var portText: Substring?
-    if text.first == "[" {
-      guard let close = text.firstIndex(of: "]") else { throw .invalidEndpoint(whole, "missing closing bracket") }
-      host = text[text.index(after: text.startIndex)..<close]
-      let after = text[text.index(after: close)...]
-      if after.first == ":" {
-        portText = after.dropFirst()
-      } else if !after.isEmpty {
-        throw .invalidEndpoint(whole, "unexpected text after the bracket")
-      }
-    } else if let colon = text.lastIndex(of: ":") {
-      host = text[..<colon]
-      portText = text[text.index(after: colon)...]
-      guard !host.contains(":") else { throw .invalidEndpoint(whole, "an IPv6 address needs brackets") }
-    }
-    guard let portText else { return (host, defaultPort) }
-    guard portText.allSatisfy(\.isASCII), let port = UInt16(portText), port > 0, portText.first != "+" else {
-      throw .invalidEndpoint(whole, "the port must be a number from 1 to 65535")
-    }
-    return (host, port)
-  }
 }
 
-extension Substring {
-  /// The first occurrence of `needle`. The standard library's search would link the regex engine.
-  fileprivate func firstRange(of needle: String) -> Range<Index>? {
-    var at = startIndex
-    while at < endIndex {
-      if self[at...].hasPrefix(needle) { return at..<index(at, offsetBy: needle.count) }
-      at = index(after: at)
+extension SocketAddress {
+  /// All addresses of an endpoint, in the resolver's order. Waits for the resolver if the host is a name.
+  package static func resolve(_ endpoint: Endpoint) throws(ClientError) -> [SocketAddress] {
+    switch endpoint.address {
+    case .unix(let path): return [SocketAddress(unixPath: path)]
+    case .network(let host, let port):
+      do { return try resolve(host, port: port) } catch { throw .unreachable("\(endpoint): \(error.reason)") }
     }
-    return nil
   }
 }

@@ -20,6 +20,7 @@ struct RangeDownload {
   /// The endpoint that is known to lack RangeStream. A new connection need not spend a request on finding that out.
   private var pagedEndpoint: Int?
   private var pairsMax: Int64 = 128
+  var begin: (ResponseHeader) -> Void = { _ in }
 
   /// - Parameter timeout: The time limit for each chunk.
   init(_ endpoints: [Endpoint], _ request: RangeRequest, timeout: Duration?, dialTimeout: Duration) {
@@ -81,6 +82,7 @@ struct RangeDownload {
   private mutating func read(_ connection: ClientConnection, _ take: ([KeyValue]) -> Bool) throws(ClientError) -> Step {
     let whole: RangeResponse
     if let total { whole = total } else { whole = try ask(connection) }
+    if total == nil { begin(whole.header) }
     total = whole
     if request.revision <= 0 { request.revision = whole.header.revision }
     // The limit had already been reached when the connection was lost.
@@ -211,10 +213,12 @@ extension RangeResponse {
 extension BlockingClient {
   /// Reads a range of any size in chunks, in key order and at one revision. Passes the key-value pairs to `take`, and
   /// returns the Range response without them. If `take` returns false, the download stops and the result is nil.
-  /// `timeout` applies to each chunk.
-  @discardableResult
-  package func readRange(_ request: RangeRequest, _ take: ([KeyValue]) -> Bool) throws(ClientError) -> RangeResponse? {
+  /// `begin` gets the response's header before the first chunk. `timeout` applies to each chunk.
+  @discardableResult package func readRange(
+    _ request: RangeRequest, _ take: ([KeyValue]) -> Bool, begin: @escaping (ResponseHeader) -> Void = { _ in }
+  ) throws(ClientError) -> RangeResponse? {
     var download = RangeDownload(rankedEndpoints(), request, timeout: timeout, dialTimeout: dialTimeout)
+    download.begin = begin
     return try download.run(take)
   }
 }

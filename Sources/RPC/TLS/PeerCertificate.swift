@@ -47,10 +47,6 @@ enum PeerCertificate {
 
   static func serial(of certificate: OpaquePointer) -> [UInt8] { serial(X509_get0_serialNumber(certificate)) }
 
-  static func hex(_ serial: [UInt8]) -> String {
-    serial.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-  }
-
   static func hosts(_ certificate: OpaquePointer) -> [CertificateHost] {
     // The buffer can hold all hosts, because the certificates that a peer sends are no larger than 32 KiB.
     var text = [CChar](repeating: 0, count: 32 << 10)

@@ -1,6 +1,7 @@
 // Self-signed certificates for --auto-tls. They encrypt connections, but do not authenticate the server.
 import CTLS
 import Glibc
+import NeedletailSystem
 
 package enum SelfSigned {
   /// Creates `cert.pem` and `key.pem` in the directory, for the given host names or addresses. Existing files are
@@ -19,10 +20,12 @@ package enum SelfSigned {
     guard let texts = make(hosts: hosts, seconds: years * 365 * 86_400, allowsClientAuth: allowsClientAuth) else {
       throw certificate.error("failed to generate a self-signed certificate")
     }
-    try makeFolder(folder, certificate)
-    // Write the key first: a certificate without its key would be useless at the next start.
-    try write(texts.key, key)
-    try write(texts.certificate, certificate)
+    do throws(SystemError) {
+      try File<SystemError>.makeDirectory(folder)
+      // Write the key first: a certificate without its key would be useless at the next start.
+      try File<SystemError>.replace(key.path, with: texts.key)
+      try File<SystemError>.replace(certificate.path, with: texts.certificate)
+    } catch { throw certificate.error(error.description) }
     return (certificate, key)
   }
 
@@ -46,28 +49,5 @@ package enum SelfSigned {
     var start: UnsafeMutablePointer<CChar>?
     let count = nt_tls_text(memory, &start)
     return Array(UnsafeRawBufferPointer(start: start, count: max(0, count)))
-  }
-
-  /// Creates the directory and its parents, accessible only to the server's user.
-  private static func makeFolder(_ path: String, _ file: TLSFile) throws(TLSFileError) {
-    var made = path.hasPrefix("/") ? "" : "."
-    for part in path.split(separator: "/") {
-      made += "/" + part
-      if mkdir(made, 0o700) != 0, errno != EEXIST { throw file.error(String(cString: strerror(errno))) }
-    }
-  }
-
-  /// Replaces the file atomically.
-  private static func write(_ text: [UInt8], _ file: TLSFile) throws(TLSFileError) {
-    let draft = file.path + ".new"
-    unlink(draft)
-    let descriptor = open(draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw file.error(String(cString: strerror(errno))) }
-    let isWritten = Glibc.write(descriptor, text, text.count) == text.count && fsync(descriptor) == 0
-    let code = errno
-    close(descriptor)
-    guard isWritten, rename(draft, file.path) == 0 else {
-      throw file.error(String(cString: strerror(isWritten ? errno : code)))
-    }
   }
 }

@@ -1,6 +1,7 @@
 // A certificate, key, CA or CRL file of an endpoint, and the errors in loading it.
 import CTLS
 import Glibc
+import NeedletailSystem
 
 package struct TLSFile: Equatable, Sendable {
   /// The flag that names the file, such as --cert-file.
@@ -16,27 +17,12 @@ package struct TLSFile: Equatable, Sendable {
 
   /// Reads the whole file.
   func read() throws(TLSFileError) -> [UInt8] {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw error(String(cString: strerror(errno))) }
-    defer { close(descriptor) }
-    var bytes: [UInt8] = []
-    var part = [UInt8](repeating: 0, count: 1 << 16)
-    while true {
-      let count = Glibc.read(descriptor, &part, part.count)
-      if count < 0, errno == EINTR { continue }
-      guard count >= 0 else { throw error(String(cString: strerror(errno))) }
-      if count == 0 { return bytes }
-      bytes += part[..<count]
-      guard bytes.count <= TLSFile.bytesMax else { throw error("the file is larger than 16 MiB") }
-    }
+    do { return try File<SystemError>(path).readAll(mebibytes: 16) } catch { throw self.error(error.reason) }
   }
-
-  private static let bytesMax = 16 << 20
 
   /// A fingerprint that changes when the file is modified or replaced. Empty if `stat` fails.
   func mark() -> [Int] {
-    var status = stat()
-    guard stat(path, &status) == 0 else { return [] }
+    guard let status = fileStatus(path) else { return [] }
     return [
       Int(bitPattern: UInt(status.st_dev)), Int(bitPattern: UInt(status.st_ino)), Int(status.st_size),
       status.st_mtim.tv_sec, status.st_mtim.tv_nsec,

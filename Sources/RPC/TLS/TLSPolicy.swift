@@ -2,6 +2,7 @@
 // connection uses the current policy. A policy is immutable; a change of the files creates a new one.
 import CTLS
 import Glibc
+import NeedletailSystem
 
 /// Sendable: OpenSSL's context is thread-safe, and nothing changes once `init` has returned.
 package final class TLSPolicy: @unchecked Sendable {
@@ -170,7 +171,7 @@ package final class TLSPolicy: @unchecked Sendable {
   }
 
   static func text(revoked serial: [UInt8]) -> String {
-    "transport: certificate serial \(PeerCertificate.hex(serial)) revoked"
+    "transport: certificate serial \(Escapes.hex.text(of: serial)) revoked"
   }
 
   /// Sets a random session ID context. A ticket is thus valid only under the policy that issued it, so resumption

@@ -27,7 +27,7 @@ extension ServerError: CustomStringConvertible {
     switch self {
     case .recovery(let error): "\(error)"
     case .system(let operation, let path, let code):
-      "\(operation) \(path): \(String(cString: strerror(code)))"
+      "\(operation) \(path): \(systemMessage(code))"
     case .thread(let error): "\(error)"
     case .tooFewDescriptors(let limit, let needed):
       "the limit of \(limit) open files is too low: at least \(needed) are needed, and one more for each connection; "

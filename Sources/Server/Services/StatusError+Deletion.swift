@@ -10,7 +10,7 @@ extension StatusError {
     if case .part(let keys, let end) = fit {
       let part =
         if tag == .leaseRevoke { "delete up to \(keys) of the lease's keys" } else if end.count <= 512, mayRead(end) {
-          "delete up to the range end \"\(Self.escaped(end))\" (\(keys) of the keys)"
+          "delete up to the range end \"\(Self.escapes.text(of: end))\" (\(keys) of the keys)"
         } else { "delete the first \(keys) of the keys" }
       advice = "\(part), compact physically, and repeat"
       if tag == .txn { advice += "; that limit is for all ranges of the transaction together, so do not extend any" }
@@ -21,10 +21,5 @@ extension StatusError {
   }
 
   /// The shell's `printf %b` reverses this.
-  private static func escaped(_ key: [UInt8]) -> String {
-    key.map { byte in
-      let isPlain = 0x20..<0x7f ~= byte && !#""'\"#.utf8.contains(byte)
-      return isPlain ? String(Unicode.Scalar(byte)) : (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
-    }.joined()
-  }
+  private static let escapes = Escapes(printableExcept: #""'\"#)
 }

@@ -1,5 +1,7 @@
 // Looks up the addresses of a host and the names of an address. Any lookup may block for seconds.
+import CNames
 import Glibc
+import NeedletailSystem
 
 package enum HostLookup {
   /// The addresses of a name or a numeric address, in canonical text form. Empty if the lookup fails.
@@ -10,24 +12,15 @@ package enum HostLookup {
     let first = lookUp(address, hints: AI_NUMERICHOST, form: NI_NAMEREQD)
     guard !first.isEmpty else { return [] }
     // The C library returns only the first name. The others are in the hosts file or, if that has none, in PTR records.
-    var others = names(of: address, inHostsFile: hostsFile())
+    var others = names(of: address, inHostsFile: (try? File<SystemError>("/etc/hosts").read(16 << 20)) ?? [])
     if others.isEmpty, let query = reverseName(address) {
-      others = ServiceRecords.ask(query, type: .pointer).flatMap(pointers) ?? []
+      others = ServiceRecords.ask(query, type: ns_t_ptr).flatMap(pointers) ?? []
     }
     return (first + others).map { $0.hasSuffix(".") ? String($0.dropLast()) : $0 }
   }
 
   /// The numeric address of a TCP connection's other end. Empty if the connection is closed.
-  package static func peerAddress(_ descriptor: Int32) -> String {
-    var found = sockaddr_storage()
-    var size = socklen_t(MemoryLayout<sockaddr_storage>.size)
-    return withUnsafeMutableBytes(of: &found) { bytes in
-      guard let start = bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self),
-        getpeername(descriptor, start, &size) == 0
-      else { return "" }
-      return text(start, size, NI_NUMERICHOST) ?? ""
-    }
-  }
+  package static func peerAddress(_ descriptor: Int32) -> String { SocketAddress(peerOf: descriptor)?.host ?? "" }
 
   // MARK: - Parsing
 
@@ -48,7 +41,7 @@ package enum HostLookup {
   }
 
   /// The names in a response's PTR records. Nil if the response is malformed.
-  static func pointers(in message: [UInt8]) -> [String]? { NameReader.records(.pointer, in: message) { $0.name() } }
+  static func pointers(in message: [UInt8]) -> [String]? { ServiceRecords.records(ns_t_ptr, in: message)?.map(\.name) }
 
   private static func bytes(of address: String) -> [UInt8]? {
     let bare = String(address.prefix { $0 != "%" })
@@ -57,40 +50,7 @@ package enum HostLookup {
     return inet_pton(AF_INET6, bare, &bytes) == 1 ? bytes : nil
   }
 
-  // MARK: - The C library
-
-  private static let hostsFileBytesMax = 16 << 20
-
-  private static func hostsFile() -> [UInt8] {
-    let descriptor = open("/etc/hosts", O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return [] }
-    defer { close(descriptor) }
-    var file: [UInt8] = []
-    var part = [UInt8](repeating: 0, count: 1 << 14)
-    while file.count < hostsFileBytesMax {
-      let count = read(descriptor, &part, part.count)
-      guard count > 0 else { break }
-      file += part[..<count]
-    }
-    return file
-  }
-
-  private static func lookUp(_ host: String, hints flags: Int32, form: Int32) -> [String] {
-    var hints = addrinfo()
-    hints.ai_family = AF_UNSPEC
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    hints.ai_flags = flags
-    var found: UnsafeMutablePointer<addrinfo>?
-    guard !host.isEmpty, getaddrinfo(host, nil, &hints, &found) == 0, let first = found else { return [] }
-    defer { freeaddrinfo(first) }
-    return sequence(first: first) { $0.pointee.ai_next }.compactMap {
-      text($0.pointee.ai_addr, $0.pointee.ai_addrlen, form)
-    }
-  }
-
-  private static func text(_ address: UnsafePointer<sockaddr>?, _ size: socklen_t, _ form: Int32) -> String? {
-    var text = [CChar](repeating: 0, count: 1_025)
-    guard getnameinfo(address, size, &text, socklen_t(text.count), nil, 0, form) == 0 else { return nil }
-    return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+  private static func lookUp(_ host: String, hints: Int32, form: Int32) -> [String] {
+    host.isEmpty ? [] : (try? SocketAddress.resolve(host, flags: hints))?.compactMap { $0.name(form) } ?? []
   }
 }

@@ -4,6 +4,7 @@ import ArgumentParser
 import Glibc
 import NeedletailClusterSimulator
 import NeedletailSimulator
+import NeedletailSystem
 
 struct ReplayCommand: ParsableCommand {
   static let configuration = CommandConfiguration(
@@ -37,25 +38,14 @@ struct ReplayCommand: ParsableCommand {
     settings.faults = faults.flatMap(ClusterSettings.numbers)
     settings.clients = clients.flatMap(ClusterSettings.numbers)
     let report = SimulationReport.run(seed: seed, settings: settings) { print($0) }
-    if let history { try write(report.history, to: history) }
+    if let history {
+      try File<SystemError>(history, O_WRONLY | O_CREAT | O_TRUNC, mode: 0o644).write(report.history.utf8)
+    }
     print(
       "seed \(seed): \(report.steps) steps, \(report.responseCount) responses, hash \(String(report.hash, radix: 16))")
     print(report.faults.summary)
     print(report.failure.map { "FAILED: \($0)" } ?? "passed")
     if report.failure != nil { throw ExitCode(1) }
-  }
-
-  private func write(_ text: String, to path: String) throws {
-    let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
-    guard file >= 0 else { throw ValidationError("\(path): \(String(cString: strerror(errno)))") }
-    defer { close(file) }
-    let bytes = Array(text.utf8)
-    var done = 0
-    while done < bytes.count {
-      let count = bytes[done...].withUnsafeBytes { Glibc.write(file, $0.baseAddress, $0.count) }
-      guard count > 0 else { throw ValidationError("\(path): \(String(cString: strerror(errno)))") }
-      done += count
-    }
   }
 }
 

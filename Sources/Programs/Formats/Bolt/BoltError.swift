@@ -1,5 +1,6 @@
 // Errors in reading or writing a bbolt file. A malformed file throws; it never traps.
 import Glibc
+import NeedletailSystem
 
 package enum BoltError: Error, Equatable, Sendable {
   case io(operation: String, code: Int32)
@@ -13,10 +14,14 @@ package enum BoltError: Error, Equatable, Sendable {
 extension BoltError: CustomStringConvertible {
   package var description: String {
     switch self {
-    case .io(let operation, let code): "\(operation): \(String(cString: strerror(code)))"
+    case .io(let operation, let code): "\(operation): \(systemMessage(code))"
     case .notBolt: "not a bbolt file"
     case .damaged(let page, let why): "page \(page) is corrupt: \(why)"
     case .rejected(let why): why
     }
   }
+}
+
+extension BoltError: SystemFailure {
+  package init(_ error: SystemError) { self = .io(operation: error.operation, code: error.code) }
 }

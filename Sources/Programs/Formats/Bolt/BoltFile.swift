@@ -1,6 +1,7 @@
 // Reads a bbolt file in a single pass. The file is untrusted. Each page is read at most once, so a cycle cannot cause
 // an infinite loop. Only the pages on the path to the current key-value pair are in memory.
 import Glibc
+import NeedletailSystem
 
 /// Not thread-safe. The file must not change while it is open.
 package final class BoltFile {
@@ -14,7 +15,7 @@ package final class BoltFile {
   package let pages: UInt64
   package private(set) var pagesRead: UInt64 = 0
   private let root: UInt64
-  private let descriptor: Int32
+  private let file: File<BoltError>
   private let canAllocate: (Int) -> Bool
   /// A bit for each page that was read.
   private var visited: [UInt64] = []
@@ -23,31 +24,19 @@ package final class BoltFile {
   /// pages. If it returns false, the read fails with `ENOMEM`.
   package init(_ path: String, canAllocate: @escaping (Int) -> Bool = { _ in true }) throws(BoltError) {
     self.canAllocate = canAllocate
-    let file = open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { throw .io(operation: "open", code: errno) }
-    do throws(BoltError) {
-      let meta = try BoltFile.newestMeta(file)
-      (pageSize, root, pages) = (meta.pageSize, meta.root, meta.pages)
-      var status = stat()
-      guard fstat(file, &status) == 0 else { throw .io(operation: "read", code: errno) }
-      let (bytes, isTooLarge) = meta.pages.multipliedReportingOverflow(by: UInt64(meta.pageSize))
-      guard !isTooLarge, bytes <= UInt64(clamping: status.st_size) else {
-        throw .damaged(page: UInt64(clamping: status.st_size) / UInt64(pageSize), why: "the file ends there")
-      }
-      size = bytes
-    } catch {
-      close(file)
-      throw error
-    }
-    descriptor = file
+    let file = try File<BoltError>(path)
+    let (meta, length) = (try BoltFile.newestMeta(file), UInt64(file.size ?? 0))
+    (pageSize, root, pages, size) = (
+      meta.pageSize, meta.root, meta.pages, meta.pages.multipliedClamped(by: UInt64(meta.pageSize))
+    )
+    guard size <= length else { throw .damaged(page: length / UInt64(pageSize), why: "the file ends there") }
+    self.file = file
     visited = [UInt64](repeating: 0, count: Int(pages / 64) + 1)
   }
 
-  deinit { close(descriptor) }
-
   /// The valid meta page with the higher transaction ID. If the first is corrupt, the page size is unknown, so the
   /// second is searched for at every possible page size.
-  private static func newestMeta(_ file: Int32) throws(BoltError) -> BoltMeta {
+  private static func newestMeta(_ file: borrowing File<BoltError>) throws(BoltError) -> BoltMeta {
     let first = try meta(file, at: 0)
     if let first { return try newer(first, try meta(file, at: first.pageSize)) }
     for shift in 10...20 {
@@ -61,11 +50,9 @@ package final class BoltFile {
     return second
   }
 
-  private static func meta(_ file: Int32, at offset: Int) throws(BoltError) -> BoltMeta? {
-    var bytes = [UInt8](repeating: 0, count: BoltMeta.headSize + BoltMeta.size)
-    let count = pread(file, &bytes, bytes.count, off_t(offset))
-    guard count >= 0 else { throw .io(operation: "read", code: errno) }
-    return count == bytes.count ? bytes.withUnsafeBytes { BoltMeta($0) } : nil
+  private static func meta(_ file: borrowing File<BoltError>, at offset: Int) throws(BoltError) -> BoltMeta? {
+    let bytes = try file.read(BoltMeta.headSize + BoltMeta.size, at: offset)
+    return bytes.count == BoltMeta.headSize + BoltMeta.size ? bytes.withUnsafeBytes { BoltMeta($0) } : nil
   }
 
   /// All buckets of the file, in the order of their names.
@@ -120,19 +107,10 @@ package final class BoltFile {
   }
 
   private func read(_ id: UInt64, pages: Int) throws(BoltError) -> UnsafeMutableRawBufferPointer {
-    let count = pages * pageSize
-    let offset = off_t(id) * off_t(pageSize)
-    let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: count, alignment: 8)
-    var done = 0
-    while done < count {
-      let got = pread(descriptor, memory.baseAddress.map { $0 + done }, count - done, offset + off_t(done))
-      if got < 0, errno == EINTR { continue }
-      guard got > 0 else {
-        let code = got < 0 ? errno : EIO
-        memory.deallocate()
-        throw .io(operation: "read", code: code)
-      }
-      done += got
+    let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: pages * pageSize, alignment: 8)
+    do { try file.fill(memory, at: Int(id) * pageSize) } catch {
+      memory.deallocate()
+      throw error
     }
     return memory
   }

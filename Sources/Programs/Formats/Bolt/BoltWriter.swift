@@ -4,7 +4,7 @@
 //   page 0, 1   meta pages, written last
 //   page 2      an empty free list
 //   page 3…     nodes, each after its children; the last is the root of the bucket names
-import Glibc
+import NeedletailSystem
 
 /// Used by one thread. After an error, the file is incomplete and the writer must be discarded.
 package final class BoltWriter {
@@ -16,7 +16,7 @@ package final class BoltWriter {
   private static let freeListPage: UInt64 = 2
   private static let bufferSize = 1 << 20
 
-  private let descriptor: Int32
+  private let file: File<BoltError>
   /// Pages that are not written yet. They end before `nextPage`.
   private var buffer: [UInt8] = []
   private var nextPage = BoltWriter.freeListPage + 1
@@ -28,7 +28,7 @@ package final class BoltWriter {
   private var lastKey: [UInt8] = []
 
   /// `descriptor` is an empty file. The caller syncs and closes it.
-  package init(descriptor: Int32) { self.descriptor = descriptor }
+  package init(descriptor: Int32) { file = File(descriptor) }
 
   /// Ends the current bucket and begins another. Buckets may come in any order.
   package func begin(bucket name: String) throws(BoltError) {
@@ -63,7 +63,7 @@ package final class BoltWriter {
     }
     start.appendPageHeader(BoltWriter.freeListPage, .freeList)
     start.padToPage()
-    try write(start, at: 0)
+    try file.write(start, at: 0)
     return nextPage * UInt64(BoltWriter.pageSize)
   }
 
@@ -125,17 +125,7 @@ package final class BoltWriter {
   }
 
   private func flush() throws(BoltError) {
-    try write(buffer, at: Int(nextPage) * BoltWriter.pageSize - buffer.count)
+    try file.write(buffer, at: Int(nextPage) * BoltWriter.pageSize - buffer.count)
     buffer.removeAll(keepingCapacity: true)
-  }
-
-  private func write(_ bytes: [UInt8], at offset: Int) throws(BoltError) {
-    var done = 0
-    while done < bytes.count {
-      let count = bytes[done...].withUnsafeBytes { pwrite(descriptor, $0.baseAddress, $0.count, off_t(offset + done)) }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else { throw .io(operation: "write", code: count < 0 ? errno : ENOSPC) }
-      done += count
-    }
   }
 }

@@ -3,6 +3,8 @@
 // A dump is a sequence of sections, one for each database. A section has `keyword=value` lines, `HEADER=END`, a key
 // line and a value line for each entry, and `DATA=END`. Key and value lines start with a space.
 
+import NeedletailSystem
+
 /// How keys and values are written. The raw value is that of the header's `format`.
 package enum DumpEncoding: String {
   /// Two hexadecimal digits for each byte.
@@ -25,25 +27,25 @@ package enum DumpFormat {
 
   /// Whether `value` has the shape of the record that LMDB keeps in its unnamed database for each named one. A dump
   /// does not mark these records.
-  package static func isDatabaseRecord(_ value: [UInt8]) -> Bool {
-    guard value.count == 48 else { return false }
-    return value.withUnsafeBytes { bytes in
-      let flags = bytes.loadUnaligned(fromByteOffset: 4, as: UInt16.self)
-      let depth = bytes.loadUnaligned(fromByteOffset: 6, as: UInt16.self)
-      let leaves = bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self)
-      let entries = bytes.loadUnaligned(fromByteOffset: 32, as: UInt64.self)
-      let root = bytes.loadUnaligned(fromByteOffset: 40, as: UInt64.self)
-      guard bytes.loadUnaligned(as: UInt32.self) == 0, flags < 0x80 else { return false }
-      if depth == 0 { return entries == 0 && root == .max }
-      return depth <= 32 && leaves > 0 && entries >= leaves && (2..<1 << 40).contains(root)
-    }
+  package static func isDatabaseRecord(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    guard bytes.count == 48 else { return false }
+    let flags = bytes.loadUnaligned(fromByteOffset: 4, as: UInt16.self)
+    let depth = bytes.loadUnaligned(fromByteOffset: 6, as: UInt16.self)
+    let leaves = bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self)
+    let entries = bytes.loadUnaligned(fromByteOffset: 32, as: UInt64.self)
+    let root = bytes.loadUnaligned(fromByteOffset: 40, as: UInt64.self)
+    guard bytes.loadUnaligned(as: UInt32.self) == 0, flags < 0x80 else { return false }
+    if depth == 0 { return entries == 0 && root == .max }
+    return depth <= 32 && leaves > 0 && entries >= leaves && (2..<1 << 40).contains(root)
   }
 }
 
-package struct DumpError: Error, Equatable, CustomStringConvertible {
+package struct DumpError: SystemFailure, Equatable, CustomStringConvertible {
   package let description: String
 
   package init(_ description: String) { self.description = description }
+
+  package init(_ error: SystemError) { description = "cannot \(error)" }
 
   package init(line: Int, _ reason: String) { description = "line \(line): \(reason)" }
 }

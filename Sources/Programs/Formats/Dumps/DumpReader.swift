@@ -1,6 +1,8 @@
-// Parses a dump as a stream. Memory holds one chunk of input and one decoded entry.
+// Parses a dump as a stream. Memory holds one chunk of input, a key and a line.
 
-package struct DumpReader {
+import NeedletailSystem
+
+package struct DumpReader: ~Copyable {
   package struct Section: Equatable {
     /// Nil for the unnamed database.
     package var name: String?
@@ -38,11 +40,9 @@ package struct DumpReader {
   package var acceptsReversedKeys = false
   /// The same for a section whose `kind` is not plain.
   package var acceptsAllKinds = false
-  /// The current entry.
-  package private(set) var key: [UInt8] = []
-  package private(set) var value: [UInt8] = []
-  /// The number of the line that was read last.
-  package private(set) var line = 0
+  /// The current entry, valid until the next one is read.
+  package var key: UnsafeRawBufferPointer { keyBytes.bytes }
+  package private(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
   /// The line of the current key.
   package private(set) var keyLine = 0
   /// The first line with an escape that mdb_dump 0.9.24 writes for other bytes: it does not escape backslashes.
@@ -51,56 +51,58 @@ package struct DumpReader {
   package private(set) var trimmedLine: Int?
 
   private let limits: Limits
-  private let read: ChunkSource
-  private var chunk: [UInt8] = []
-  private var position = 0
+  private let lines: LineReader
+  private var keyBytes = OutBuffer()
   private var encoding = DumpEncoding.bytevalue
   private var gaps = Gaps()
 
-  package init(limits: Limits = Limits(), read: @escaping ChunkSource) {
-    self.limits = limits
-    self.read = read
+  package init(_ lines: LineReader, limits: Limits = Limits()) { (self.lines, self.limits) = (lines, limits) }
+
+  deinit {
+    var key = keyBytes
+    key.free()
   }
 
   /// Reads the next header. Returns nil at the end of the input.
   package mutating func nextSection() throws(DumpError) -> Section? {
     var text: [UInt8]
     repeat {
-      guard try peek() != nil else { return nil }
-      text = try textLine()
-      // Concatenated dumps may each have a byte order mark.
-      if text.starts(with: "\u{FEFF}".utf8) { text.removeFirst(3) }
+      guard let line = try lines.next(max: limits.headerLine) else { return nil }
+      text = Array(line)
     } while text.allSatisfy(" \t".utf8.contains)
     guard text.starts(with: "VERSION=".utf8) else { throw failure("expected VERSION=3: this is not mdb_dump's format") }
     var (section, usualGap) = (Section(), Int.max)
     while !text.elementsEqual("HEADER=END".utf8) {
       try apply(text, to: &section)
-      usualGap = min(usualGap, try skipEmptyLines())
-      guard try peek() != nil else { throw failure("the input ends before HEADER=END") }
-      text = try textLine()
+      let (gap, line) = try nextLine(max: limits.headerLine)
+      (usualGap, text) = (min(usualGap, gap), Array(line))
     }
-    encoding = section.encoding
-    gaps = Gaps(usual: min(usualGap, try skipEmptyLines()))
+    (encoding, gaps) = (section.encoding, Gaps(usual: usualGap))
     return section
   }
 
   /// Reads the section's next entry into `key` and `value`. Returns false at the end of the section.
   package mutating func nextEntry() throws(DumpError) -> Bool {
-    // Skipping them only now keeps `line` at the last value while the caller stores it.
-    if gaps.followsEntry, try skipEmptyLines() != gaps.usual { gaps.isUneven = true }
-    if gaps.isUneven, let doubtful = gaps.firstAfterKey { throw ambiguousGap(at: doubtful) }
-    gaps.followsEntry = true
-    guard let first = try peek() else { throw truncated }
-    guard first == UInt8(ascii: " ") else {
-      if try textLine().elementsEqual("DATA=END".utf8) { return false }
+    let (gap, line) = try nextLine(max: max(limits.headerLine, 3 * limits.key + 1))
+    if !exchange(&gaps.followsEntry, with: true) {
+      gaps.usual = min(gaps.usual, gap)
+    } else if gap != gaps.usual {
+      gaps.isUneven = true
+    }
+    if gaps.isUneven, let doubtful = gaps.firstAfterKey {
+      throw DumpError(
+        line: doubtful, "this empty line may be an empty value: remove it, or put a space on it if it is one")
+    }
+    guard line[0] == UInt8(ascii: " ") else {
+      if UnsafeRawBufferPointer(line).equals("DATA=END") { return false }
       throw failure("expected DATA=END, or a key after one space")
     }
-    key = try dataLine("key", limit: limits.key)
-    keyLine = line
+    let key = try decode(line, "key", limit: limits.key)
     guard !key.isEmpty else { throw failure("the key is empty") }
+    keyBytes.removeAll()
+    keyBytes.append(key)
+    keyLine = lines.line
     value = try valueLine()
-    // DATA=END must follow. Without it the value may be cut off, and a caller without a transaction must not store it.
-    guard try peek() != nil else { throw truncated }
     return true
   }
 
@@ -115,7 +117,10 @@ package struct DumpReader {
     }
     let keyword = String(decoding: text[..<equals], as: UTF8.self)
     switch keyword {
-    case "VERSION": guard setting == "3" else { throw failure("unsupported version: expected VERSION=3") }
+    case "VERSION":
+      guard setting == "3" else {
+        throw failure("expected VERSION=3, not \(String(building: { $0.appendQuoted(Array(text.prefix(16))) }))")
+      }
     case "type": guard setting == "btree" else { throw failure("unsupported type: expected type=btree") }
     case "format":
       guard let encoding = DumpEncoding(rawValue: setting) else {
@@ -154,111 +159,68 @@ package struct DumpReader {
 
   // MARK: Lines
 
-  private mutating func textLine() throws(DumpError) -> [UInt8] {
-    line += 1
-    var text: [UInt8] = []
-    while let byte = try nextInLine() {
-      guard text.count < limits.headerLine else {
-        throw failure("the line is longer than \(limits.headerLine) bytes: this is not mdb_dump's format")
-      }
-      text.append(byte)
+  /// The next line that is not empty, and the number of empty ones before it. Stops with the empty line `gapMax`.
+  private func nextLine(max: Int, gapMax: Int = .max) throws(DumpError) -> (
+    gap: Int, line: UnsafeMutableRawBufferPointer
+  ) {
+    var gap = 0
+    while let line = try lines.next(max: max) {
+      if line.isEmpty { gap += 1 }
+      if !line.isEmpty || gap == gapMax { return (gap, line) }
     }
-    return text
+    throw truncated
   }
 
-  /// Returns their number.
-  private mutating func skipEmptyLines(atMost limit: Int = .max) throws(DumpError) -> Int {
-    var count = 0
-    while count < limit, let byte = try peek(), byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") {
-      (line, count) = (line + 1, count + 1)
-      guard try nextInLine() == nil else { throw failure("the line begins with a carriage return") }
-    }
-    return count
-  }
-
-  private mutating func valueLine() throws(DumpError) -> [UInt8] {
-    let gap = try skipEmptyLines(atMost: gaps.usual + 1)
-    if gap > 0, gaps.firstAfterKey == nil { gaps.firstAfterKey = line }
+  private mutating func valueLine() throws(DumpError) -> UnsafeRawBufferPointer {
+    let (gap, line) = try nextLine(max: 3 * limits.value + 1, gapMax: gaps.usual + 1)
+    if gap > 0, gaps.firstAfterKey == nil { gaps.firstAfterKey = keyLine + gap }
     if gap < gaps.usual { gaps.isUneven = true }
-    guard gap <= gaps.usual else {
-      if encoding == .print, trimmedLine == nil { trimmedLine = line }
-      return []
+    if line.isEmpty {
+      if encoding == .print, trimmedLine == nil { trimmedLine = lines.line }
+      return UnsafeRawBufferPointer(line)
     }
-    guard let first = try peek() else { throw truncated }
-    if first == UInt8(ascii: " ") { return try dataLine("value", limit: limits.value) }
-    line += 1
+    if line[0] == UInt8(ascii: " ") { return try decode(line, "value", limit: limits.value) }
     let cause = gaps.firstAfterKey.map { "; the empty line \($0) follows a key, and may have been read as its value" }
     throw failure("expected a value after one space" + (cause ?? ""))
   }
 
-  private func ambiguousGap(at line: Int) -> DumpError {
-    DumpError(line: line, "this empty line may be an empty value: remove it, or put a space on it if it is one")
-  }
-
-  /// Decodes a line whose leading space is the next byte.
-  private mutating func dataLine(_ what: String, limit: Int) throws(DumpError) -> [UInt8] {
-    line += 1
-    position += 1
-    var bytes: [UInt8] = []
-    while let byte = try nextInLine() {
-      guard bytes.count < limit else { throw failure("the \(what) is longer than \(limit) bytes") }
-      if encoding == .print {
-        bytes.append(byte == UInt8(ascii: "\\") ? try escapedByte() : byte)
-      } else if let decoded = try hexByte(startingWith: byte) {
-        bytes.append(decoded)
-      } else {
-        throw try peek() == nil ? truncated : failure("expected pairs of hexadecimal digits")
-      }
+  /// Decodes in place what follows the leading space.
+  private mutating func decode(_ line: UnsafeMutableRawBufferPointer, _ what: StaticString, limit: Int)
+    throws(DumpError)
+    -> UnsafeRawBufferPointer
+  {
+    // A caller without a transaction must not store a part of a value.
+    guard !lines.isCut else { throw truncated }
+    let text = UnsafeMutableRawBufferPointer(rebasing: line[1...])
+    guard let bytes = encoding == .print ? try unescape(text) : Hex.decode(inPlace: text) else {
+      throw failure("expected pairs of hexadecimal digits")
     }
+    guard bytes.count <= limit else { throw failure("the \(what) is longer than \(limit) bytes") }
     return bytes
   }
 
-  private mutating func escapedByte() throws(DumpError) -> UInt8 {
-    guard let first = try nextInLine(),
-      let byte = first == UInt8(ascii: "\\") ? first : try hexByte(startingWith: first)
-    else {
-      throw failure("invalid escape: some versions of mdb_dump -p do not escape backslashes, so dump without -p")
+  private mutating func unescape(_ text: UnsafeMutableRawBufferPointer) throws(DumpError) -> UnsafeRawBufferPointer {
+    let backslash = UInt8(ascii: "\\")
+    var count = UnsafeRawBufferPointer(text).find("\\") ?? text.count
+    var rest = text[count...]
+    while var byte = rest.popFirst() {
+      if byte == backslash {
+        let first = rest.popFirst()
+        if first != backslash {
+          guard let high = first.flatMap(Hex.value), let low = rest.popFirst().flatMap(Hex.value) else {
+            throw failure("invalid escape: some versions of mdb_dump -p do not escape backslashes, so dump without -p")
+          }
+          byte = high << 4 | low
+        }
+        // `db export --print` writes a backslash as \5c.
+        if 0x20...0x7E ~= byte, byte != backslash || first == backslash { ambiguousLine = ambiguousLine ?? lines.line }
+      }
+      (text[count], count) = (byte, count + 1)
     }
-    // `db export --print` writes a backslash as \5c.
-    let isOwnEscape = byte == UInt8(ascii: "\\") && first != byte
-    if ambiguousLine == nil, (0x20...0x7E).contains(byte), !isOwnEscape { ambiguousLine = line }
-    return byte
-  }
-
-  private mutating func hexByte(startingWith first: UInt8) throws(DumpError) -> UInt8? {
-    guard let high = Self.digit(first), let second = try nextInLine(), let low = Self.digit(second) else { return nil }
-    return high << 4 | low
-  }
-
-  private static func digit(_ byte: UInt8) -> UInt8? {
-    switch byte {
-    case UInt8(ascii: "0")...UInt8(ascii: "9"): byte - UInt8(ascii: "0")
-    case UInt8(ascii: "a")...UInt8(ascii: "f"): byte - UInt8(ascii: "a") + 10
-    case UInt8(ascii: "A")...UInt8(ascii: "F"): byte - UInt8(ascii: "A") + 10
-    default: nil
-    }
-  }
-
-  /// Returns nil at the end of the input, and after consuming LF or CRLF.
-  @inline(__always) private mutating func nextInLine() throws(DumpError) -> UInt8? {
-    guard let byte = try peek() else { return nil }
-    position += 1
-    if byte == UInt8(ascii: "\r"), try peek() == UInt8(ascii: "\n") {
-      position += 1
-      return nil
-    }
-    return byte == UInt8(ascii: "\n") ? nil : byte
-  }
-
-  @inline(__always) private mutating func peek() throws(DumpError) -> UInt8? {
-    if position == chunk.count {
-      chunk = try read()
-      position = 0
-    }
-    return position < chunk.count ? chunk[position] : nil
+    return UnsafeRawBufferPointer(rebasing: text[..<count])
   }
 
   private var truncated: DumpError { failure("the input ends before DATA=END: the dump is incomplete") }
 
-  private func failure(_ reason: String) -> DumpError { DumpError(line: line, reason) }
+  private func failure(_ reason: String) -> DumpError { DumpError(line: lines.line, reason) }
 }

@@ -1,80 +1,68 @@
 // Splits a stream into lines. Memory holds one chunk of input and the current line.
 
-import Glibc
 import NeedletailMessages
 
 /// Returns the next chunk of input, which is empty at the end.
 package typealias ChunkSource = () throws(DumpError) -> [UInt8]
 
-/// The next chunk of a file or a pipe. `name` is for the error.
-package func readChunk(of descriptor: Int32, name: String) throws(DumpError) -> [UInt8] {
-  var count = -1
-  let chunk = [UInt8](unsafeUninitializedCapacity: 1 << 16) { buffer, filled in
-    repeat { count = read(descriptor, buffer.baseAddress, buffer.count) } while count < 0 && errno == EINTR
-    filled = max(0, count)
-  }
-  guard count >= 0 else { throw DumpError("cannot read \(name): \(String(cString: strerror(errno)))") }
-  return chunk
-}
-
-package struct LineReader: ~Copyable {
-  package static let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
+/// A line comes without its LF or CRLF, and without a UTF-8 byte order mark, of which concatenated files have several.
+/// It is valid until the next call.
+package final class LineReader {
   /// A buffer that a long line has made larger than this is given back.
-  private static let keptBytes = 4 << 20
+  private static var keptBytes: Int { 4 << 20 }
 
-  /// The number of the line that was returned last.
-  package private(set) var line = 0
+  /// The number of the line that `next` returned last.
+  @exclusivity(unchecked) package private(set) var line = 0
+  /// The input has ended within that line.
+  @exclusivity(unchecked) private(set) var isCut = false
 
-  private let lineMax: Int
   private let read: ChunkSource
-  private var buffer = OutBuffer()
-  private var consumed = 0
+  @exclusivity(unchecked) private var buffer = OutBuffer()
+  @exclusivity(unchecked) private var consumed = 0
   private var isAtEnd = false
 
-  package init(lineMax: Int, read: @escaping ChunkSource) { (self.lineMax, self.read) = (lineMax, read) }
+  package init(read: @escaping ChunkSource) { self.read = read }
 
-  deinit {
-    var buffer = buffer
-    buffer.free()
+  deinit { buffer.free() }
+
+  /// Nil at the end. The caller may overwrite the line.
+  package func next(max: Int) throws(DumpError) -> UnsafeMutableRawBufferPointer? {
+    let whole = try scan(limit: max.addingClamped(6))
+    guard let text = Self.trimmed(whole) else { return nil }
+    (consumed, line, isCut) = (consumed + whole.count, line + 1, whole[whole.count - 1] != UInt8(ascii: "\n"))
+    guard text.count <= max else { throw DumpError(line: line, "the line is longer than \(max) bytes") }
+    return UnsafeMutableRawBufferPointer(mutating: text)
   }
 
-  /// Returns the next line without its LF, or nil at the end. It is valid until the next call. The last line needs no LF.
-  ///
-  /// `checkStart` sees the known part of a line before each wait for more, and can reject it unread.
-  package mutating func next(
-    checkStart: (UnsafeRawBufferPointer) throws(DumpError) -> Void = { _ in }
-  ) throws(DumpError) -> UnsafeRawBufferPointer? {
+  /// The start of the next line, by which a caller can reject it without reading the rest.
+  func peek() throws(DumpError) -> UnsafeRawBufferPointer? { Self.trimmed(try scan(limit: 4096)) }
+
+  @inline(__always) private static func trimmed(_ line: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+    if line.isEmpty { return nil }
+    var (start, end) = (line[0] == 0xEF && line.hasPrefix("\u{FEFF}") ? 3 : 0, line.count)
+    if line[end - 1] == UInt8(ascii: "\n") { end -= 1 }
+    if end > 0, line[end - 1] == UInt8(ascii: "\r") { end -= 1 }
+    return UnsafeRawBufferPointer(rebasing: line[start..<end])
+  }
+
+  /// Up to `limit` bytes of the next line, with its end.
+  private func scan(limit: Int) throws(DumpError) -> UnsafeRawBufferPointer {
     var searched = 0
     while true {
-      let rest = UnsafeRawBufferPointer(rebasing: buffer.bytes[consumed...])
-      let end = Self.endOfLine(in: rest, from: searched)
-      guard end ?? rest.count <= lineMax else {
-        throw DumpError(line: line + 1, "the line is longer than \(lineMax) bytes")
-      }
-      if let length = end ?? (isAtEnd && !rest.isEmpty ? rest.count : nil) {
-        (consumed, line) = (consumed + min(length + 1, rest.count), line + 1)
-        // Concatenated files may each have a byte order mark.
-        let start = rest.starts(with: Self.byteOrderMark) ? Self.byteOrderMark.count : 0
-        return UnsafeRawBufferPointer(rebasing: rest[start..<length])
-      }
-      if isAtEnd { return nil }
-      try checkStart(rest)
+      let rest = UnsafeRawBufferPointer(rebasing: buffer.bytes[consumed...].prefix(limit))
+      if let end = rest.find("\n", from: searched) { return UnsafeRawBufferPointer(rebasing: rest[...end]) }
+      if rest.count == limit || isAtEnd { return rest }
       searched = rest.count
       try fill()
     }
   }
 
-  private static func endOfLine(in text: UnsafeRawBufferPointer, from: Int) -> Int? {
-    guard let start = text.baseAddress else { return nil }
-    return memchr(start + from, Int32(UInt8(ascii: "\n")), text.count - from).map { UnsafeRawPointer($0) - start }
-  }
-
-  private mutating func fill() throws(DumpError) {
+  private func fill() throws(DumpError) {
     if consumed > Self.keptBytes {
       var large = exchange(&buffer, with: OutBuffer())
-      buffer.append(UnsafeRawBufferPointer(rebasing: large.bytes[consumed...]))
+      buffer.append(large.bytes.after(consumed))
       large.free()
-    } else if consumed > 0 {
+    } else {
       buffer.removeFirst(consumed)
     }
     consumed = 0

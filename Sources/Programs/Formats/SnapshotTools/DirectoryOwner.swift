@@ -1,6 +1,7 @@
 // The user to whom root hands a restored directory, so that a server that runs as that user can open it.
 import Glibc
 import NeedletailMember
+import NeedletailSystem
 
 struct DirectoryOwner {
   private let user: uid_t
@@ -9,16 +10,15 @@ struct DirectoryOwner {
   /// The owner of `path` or, if it does not exist, of its nearest ancestor. Nil if the owner is root, or if this
   /// process does not run as root.
   init?(of path: String) {
-    let existing = DataDirectory.missing(path).last.map(DataDirectory.parent) ?? path
-    var status = stat()
-    guard geteuid() == 0, stat(existing, &status) == 0, status.st_uid != 0 else { return nil }
+    let existing = DataDirectory.missing(path).last.map(parentDirectory) ?? path
+    guard geteuid() == 0, let status = fileStatus(existing), status.st_uid != 0 else { return nil }
     (user, group) = (status.st_uid, status.st_gid)
   }
 
   /// Creates the directory and its missing ancestors, and hands those to `owner`.
   static func makeDirectory(_ path: String, for owner: DirectoryOwner?) throws(RecoveryError) {
     let created = DataDirectory.missing(path)
-    try DataDirectory.makeDirectory(path)
+    try MemberFile.makeDirectory(path)
     for directory in created { try owner?.take(directory, in: AT_FDCWD, path: directory, recursively: false) }
   }
 
@@ -38,11 +38,7 @@ struct DirectoryOwner {
     guard fstat(descriptor, &status) == 0 else { throw .system(operation: "stat", path: path, code: errno) }
     guard status.st_uid == 0 else { return }
     if recursively, status.st_mode & S_IFMT == S_IFDIR {
-      guard let directory = fdopendir(dup(descriptor)) else {
-        throw .system(operation: "open", path: path, code: errno)
-      }
-      defer { closedir(directory) }
-      while let entry = SnapshotRestore.nextName(in: directory) {
+      for entry in try MemberFile.names(in: path, openAs: descriptor) {
         try take(entry, in: descriptor, path: path + "/" + entry, recursively: true)
       }
     }

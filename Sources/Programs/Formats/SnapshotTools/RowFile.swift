@@ -35,7 +35,7 @@ package final class RowFile {
   }
 
   private func flush() throws(SnapshotError) {
-    try file.write(unwritten, at: written)
+    try file.file.write(unwritten, at: written)
     written += unwritten.count
     unwritten.removeAll(keepingCapacity: true)
   }

@@ -53,7 +53,7 @@ package enum SnapshotRestore {
       return revision
     }
     guard access(target, F_OK) == 0 else {
-      let parent = DataDirectory.parent(of: target)
+      let parent = parentDirectory(of: target)
       if parent != "." { try DirectoryOwner.makeDirectory(parent, for: owner) }
       return try stage(in: "\(target).restoring-\(getpid())", moving: "", to: target, fill)
     }
@@ -75,11 +75,10 @@ package enum SnapshotRestore {
     defer { remove(staging) }
     let revision = try fill(staging)
     // A directory can replace only an empty directory.
-    guard rename(staging + part, target + part) == 0 else {
-      throw errno == ENOTEMPTY || errno == EEXIST
-        ? .directoryNotEmpty(path: target) : .system(operation: "rename to", path: target + part, code: errno)
+    do { try MemberFile.move(staging + part, to: target + part) } catch .system(_, _, ENOTEMPTY), .system(_, _, EEXIST)
+    {
+      throw .directoryNotEmpty(path: target)
     }
-    try DataDirectory.syncDirectory(DataDirectory.parent(of: target + part))
     return revision
   }
 
@@ -108,7 +107,7 @@ package enum SnapshotRestore {
     try MemberTable.rewrite(member + "/db") { table in
       table = MemberTable(bootstrapping: options.cluster, file.store, diskID: file.diskID)
     }
-    for path in [member + "/wal", member, directory] { try DataDirectory.syncDirectory(path) }
+    for path in [member + "/wal", member, directory] { try MemberFile(path).sync() }
     return revision
   }
 
@@ -178,28 +177,16 @@ package enum SnapshotRestore {
 
   /// Accepts a missing directory. A volume's lost+found, an unfinished restore and the directory `log` are not content.
   private static func requireEmpty(_ path: String, log: String?) throws(RecoveryError) {
-    guard let directory = opendir(path) else {
-      let code = errno
-      if code == ENOTDIR { throw .directoryNotEmpty(path: path) }
-      guard code == ENOENT else { throw .system(operation: "open", path: path, code: code) }
-      var link = stat()
+    var (names, link) = ([String](), stat())
+    do { names = try MemberFile.names(in: path) } catch .system(_, _, ENOTDIR) {
+      throw .directoryNotEmpty(path: path)
+    } catch .system(_, _, ENOENT) {
       guard lstat(withoutTrailingSlashes(path), &link) == 0 else { return }
-      throw .system(operation: "follow the symbolic link", path: path, code: code)
+      throw .system(operation: "follow the symbolic link", path: path, code: ENOENT)
     }
-    defer { closedir(directory) }
-    while let name = nextName(in: directory) {
-      if name == "lost+found" || name == stagingName { continue }
+    for name in names where name != "lost+found" && name != stagingName {
       guard let log, isSameFile(path + "/" + name, log) else { throw .directoryNotEmpty(path: path) }
     }
-  }
-
-  /// Skips "." and "..".
-  static func nextName(in directory: OpaquePointer) -> String? {
-    while let entry = readdir(directory) {
-      let name = withUnsafeBytes(of: &entry.pointee.d_name) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
-      if name != ".", name != ".." { return name }
-    }
-    return nil
   }
 
   /// Removes the files that `fill` may have created. Follows no symbolic link, because that could lead to a member's
@@ -210,10 +197,9 @@ package enum SnapshotRestore {
       var status = stat()
       return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
-    if isDirectory(staging), isDirectory(member), let directory = opendir(member) {
+    if isDirectory(staging), isDirectory(member), let names = try? MemberFile.names(in: member) {
       // `wal` is an empty directory, or a link if the log is elsewhere.
-      while let name = nextName(in: directory) { _ = Glibc.remove(member + "/" + name) }
-      closedir(directory)
+      for name in names { _ = Glibc.remove(member + "/" + name) }
       rmdir(member)
     }
     rmdir(staging)

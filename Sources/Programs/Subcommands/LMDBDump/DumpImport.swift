@@ -199,7 +199,9 @@ struct DumpImport {
   private mutating func deleteDatabaseRecords(_ update: borrowing Update) throws(DatabaseError) {
     let tree = try update.anyTree(DumpFormat.unnamedTree)
     for name in names {
-      guard let value = try update.value(of: name.span.bytes, in: tree), DumpFormat.isDatabaseRecord(value) else {
+      guard let value = try update.value(of: name.span.bytes, in: tree),
+        value.withUnsafeBytes(DumpFormat.isDatabaseRecord)
+      else {
         continue
       }
       _ = try update.delete(name.span.bytes, in: tree)

@@ -1,61 +1,56 @@
 // Writes a dump as a stream, through a buffer of fixed size.
 
 import NeedletailDumps
+import NeedletailSystem
 
-struct DumpWriter {
+struct DumpWriter: ~Copyable {
   private static let bufferBytes = 1 << 16
+  /// A backslash becomes \5c, because mdb_load 0.9.24 can misread a doubled one.
+  private static let printed = Escapes(printableExcept: #"\"#, prefix: #"\"#)
 
   private let encoding: DumpEncoding
   private let mapSize: UInt64
-  private let write: ([UInt8]) throws(DumpError) -> Void
-  private var buffer: [UInt8] = []
+  private let write: (UnsafeRawBufferPointer) throws(DumpError) -> Void
+  private var buffer = OutBuffer()
 
   /// `mapSize` is for the whole dump, because mdb_load uses only that of the first section.
-  init(encoding: DumpEncoding, mapSize: UInt64, write: @escaping ([UInt8]) throws(DumpError) -> Void) {
-    self.encoding = encoding
-    self.mapSize = mapSize
-    self.write = write
+  init(encoding: DumpEncoding, mapSize: UInt64, write: @escaping (UnsafeRawBufferPointer) throws(DumpError) -> Void) {
+    (self.encoding, self.mapSize, self.write) = (encoding, mapSize, write)
+  }
+
+  deinit {
+    var buffer = buffer
+    buffer.free()
   }
 
   /// `name` is nil for the unnamed database.
   mutating func beginSection(name: String?, kind: DatabaseKind = .plain) {
     let database = name.map { "database=\($0)\n" } ?? ""
-    buffer += "VERSION=3\nformat=\(encoding.rawValue)\n\(database)type=btree\nmapsize=\(mapSize)\n".utf8
-    for flag in kind.flags { buffer += "\(flag)=1\n".utf8 }
+    buffer.append("VERSION=3\nformat=\(encoding.rawValue)\n\(database)type=btree\nmapsize=\(mapSize)\n")
+    for flag in kind.flags { buffer.append("\(flag)=1\n") }
     // No tree records this flag. py-lmdb sets it with integerdup, and programs need it to get many values at once.
-    if kind.hasIntegerValues { buffer += "dupfixed=1\n".utf8 }
-    buffer += "HEADER=END\n".utf8
+    if kind.hasIntegerValues { buffer.append("dupfixed=1\n") }
+    buffer.append("HEADER=END\n")
   }
 
   /// Writes the line of a key or a value.
   mutating func add(_ bytes: RawSpan) throws(DumpError) {
-    buffer.append(UInt8(ascii: " "))
-    for offset in bytes.byteOffsets {
-      let byte = bytes.unsafeLoad(fromByteOffset: offset, as: UInt8.self)
-      // A backslash becomes \5c, because mdb_load 0.9.24 can misread a doubled one.
-      if encoding == .print, (0x20...0x7E).contains(byte), byte != UInt8(ascii: "\\") {
-        buffer.append(byte)
-      } else {
-        if encoding == .print { buffer.append(UInt8(ascii: "\\")) }
-        buffer.append(Self.digit(byte >> 4))
-        buffer.append(Self.digit(byte & 15))
-      }
+    let escapes = if case .print = encoding { Self.printed } else { Escapes.hex }
+    buffer.append(" ")
+    for start in stride(from: 0, to: bytes.byteCount, by: Self.bufferBytes) {
+      bytes.withUnsafeBytes { buffer.append(.init(rebasing: $0[start...].prefix(Self.bufferBytes)), as: escapes) }
       if buffer.count >= Self.bufferBytes { try flush() }
     }
-    buffer.append(UInt8(ascii: "\n"))
+    buffer.append("\n")
   }
 
   mutating func endSection() throws(DumpError) {
-    buffer += "DATA=END\n".utf8
+    buffer.append("DATA=END\n")
     try flush()
   }
 
   private mutating func flush() throws(DumpError) {
-    try write(buffer)
-    buffer.removeAll(keepingCapacity: true)
-  }
-
-  private static func digit(_ value: UInt8) -> UInt8 {
-    value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + value - 10
+    try write(buffer.bytes)
+    buffer.removeAll()
   }
 }

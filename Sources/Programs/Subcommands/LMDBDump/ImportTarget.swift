@@ -13,7 +13,7 @@ enum ImportTarget {
 
   /// Opens or creates the database at `path` for `body`, which must commit durably.
   static func with(_ path: String, _ body: (Database) throws -> Void) throws {
-    guard !DatabaseCommand.isDirectory(path), !path.hasSuffix("/") else {
+    guard !isDirectory(path), !path.hasSuffix("/") else {
       throw DumpError("\(path) is a directory: name a database file outside any server's data directory")
     }
     guard access(path, F_OK) == 0 else { return try create(path, body) }
@@ -45,8 +45,8 @@ enum ImportTarget {
       defer { database.close() }
       try body(database)
     }
-    try DataDirectory.makeDirectory(DataDirectory.parent(of: path))
-    try AtomicFile.publish(temporary, as: path)
+    try MemberFile.makeDirectory(parentDirectory(of: path))
+    try File<SnapshotError>.publish(temporary, as: path)
   }
 
   private static func removeOnSignal(_ path: String) {

@@ -51,7 +51,7 @@ struct RecordQuery {
     }
     try source.forEachEntry(in: snapshot, keys, databases: databases) { key, value in
       if case .json = form {
-        PairLineReader.append((key.array, value.array), to: &out)
+        key.withUnsafeBytes { key in value.withUnsafeBytes { PairLineReader.append(key, $0, to: &out) } }
       } else {
         value.withUnsafeBytes { out.append($0) }
         if endsLines { out.append(byte: UInt8(ascii: "\n")) }
@@ -73,9 +73,7 @@ struct RecordQuery {
     defer { for line in [checking, bar] { line.end() } }
     let job = try DumpExport(snapshot, only: tree, keys: keys) { checking.show(entries: $0) }
     checking.end()
-    var writer = DumpWriter(encoding: encoding, mapSize: job.mapSize) { (bytes) throws(DumpError) in
-      try bytes.span.bytes.withUnsafeBytes(Self.writeOutput)
-    }
+    var writer = DumpWriter(encoding: encoding, mapSize: job.mapSize, write: Self.writeOutput)
     try job.write(snapshot, to: &writer) { bar.show(entries: $0, of: job.entries) }
     return job.entries
   }
@@ -126,17 +124,10 @@ struct RecordQuery {
   }
 
   private static func writeOutput(_ bytes: UnsafeRawBufferPointer) throws(DumpError) {
-    var rest = bytes
-    while !rest.isEmpty {
-      let count = write(STDOUT_FILENO, rest.baseAddress, rest.count)
-      if count >= 0 {
-        rest = UnsafeRawBufferPointer(rebasing: rest[count...])
-      } else if errno == EPIPE {
-        // SIGPIPE is ignored. Exit as quietly as the signal would.
-        exit(128 + SIGPIPE)
-      } else if errno != EINTR {
-        throw DumpError("write standard output: \(String(cString: strerror(errno)))")
-      }
+    do { try File<SystemError>.standardOutput.write(bytes) } catch {
+      // SIGPIPE is ignored. Exit as quietly as the signal would.
+      if error.code == EPIPE { exit(128 + SIGPIPE) }
+      throw DumpError(error.description)
     }
   }
 }

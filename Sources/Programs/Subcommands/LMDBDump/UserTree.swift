@@ -94,7 +94,9 @@ struct UserTree {
       }
       guard kind != .plain else {
         // mdb_load makes its own record of each named database. `python -m needletail run` imitates them.
-        if isUnnamed, Self.isRecord(storedValue), databases.contains(storedKey.array) { return }
+        if isUnnamed, storedValue.withUnsafeBytes(DumpFormat.isDatabaseRecord), databases.contains(storedKey.array) {
+          return
+        }
         return try visit(storedKey, storedValue)
       }
       guard let (key, value) = kind.decode((storedKey.array, storedValue.array)) else {
@@ -107,10 +109,6 @@ struct UserTree {
       previous = (key, value)
       try visit(key.span.bytes, value.span.bytes)
     }
-  }
-
-  private static func isRecord(_ value: RawSpan) -> Bool {
-    value.byteCount == 48 && DumpFormat.isDatabaseRecord(value.array)
   }
 }
 

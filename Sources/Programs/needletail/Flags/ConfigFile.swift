@@ -3,8 +3,8 @@
 //
 // Yams wraps the same parser, but links Foundation. That more than doubles the startup time and adds 9 MiB of memory,
 // even without a configuration file.
-import Glibc
 import NeedletailYAML
+import NeedletailSystem
 
 struct ConfigFile: Equatable {
   /// Flag names and values, in the file's order.
@@ -45,8 +45,8 @@ struct ConfigFile: Equatable {
 
   init(path: String) throws(FlagError) {
     let bytes: [UInt8]
-    do { bytes = try ConfigFile.read(path) } catch {
-      throw FlagError(description: "error verifying flags, open \(path): \(error.description). See 'etcd --help'.")
+    do { bytes = try File<SystemError>(path).readAll(mebibytes: Self.bytesMax >> 20) } catch {
+      throw FlagError(description: "error verifying flags, open \(path): \(error.reason). See 'etcd --help'.")
     }
     do { try self.init(bytes) } catch {
       throw FlagError(description: "error verifying flags, \(path): \(error.description). See 'etcd --help'.")
@@ -129,22 +129,6 @@ struct ConfigFile: Equatable {
       }
       settings.append(Setting(name: name, value: texts.joined(separator: ",")))
     case .mapping: structuredKeys.append(name)
-    }
-  }
-
-  private static func read(_ path: String) throws(FlagError) -> [UInt8] {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw FlagError(description: String(cString: strerror(errno))) }
-    defer { close(descriptor) }
-    var bytes: [UInt8] = []
-    var part = [UInt8](repeating: 0, count: 1 << 16)
-    while true {
-      let count = Glibc.read(descriptor, &part, part.count)
-      if count < 0, errno == EINTR { continue }
-      guard count >= 0 else { throw FlagError(description: String(cString: strerror(errno))) }
-      if count == 0 { return bytes }
-      bytes += part[..<count]
-      guard bytes.count <= bytesMax else { throw FlagError(description: "the file is larger than 1 MiB") }
     }
   }
 }

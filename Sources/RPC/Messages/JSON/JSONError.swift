@@ -3,7 +3,7 @@
 package struct JSONError: Error, Equatable, Sendable, CustomStringConvertible {
   package let description: String
 
-  init(_ description: String) { self.description = description }
+  package init(_ description: String) { self.description = description }
 
   package static let truncated = JSONError("unexpected EOF")
   static let tooDeep = JSONError("exceeded max depth")
@@ -12,29 +12,16 @@ package struct JSONError: Error, Equatable, Sendable, CustomStringConvertible {
     JSONError("invalid character \(quoted(byte)) \(context)")
   }
 
-  static func mismatch(_ found: String, _ wanted: String) -> JSONError {
-    JSONError("json: cannot unmarshal \(found) into Go value of type \(wanted)")
+  static func mismatch(_ found: JSONValue, _ wanted: String, detail: String = "") -> JSONError {
+    JSONError("json: cannot unmarshal \(found.kind.rawValue)\(detail) into Go value of type \(wanted)")
   }
 
   /// As Go quotes a character.
   private static func quoted(_ byte: UInt8) -> String {
-    switch byte {
-    case UInt8(ascii: "'"): return #"'\''"#
-    case UInt8(ascii: "\""): return #"'"'"#
-    case UInt8(ascii: "\\"): return #"'\\'"#
-    case 7: return #"'\a'"#
-    case 8: return #"'\b'"#
-    case 9: return #"'\t'"#
-    case 10: return #"'\n'"#
-    case 11: return #"'\v'"#
-    case 12: return #"'\f'"#
-    case 13: return #"'\r'"#
-    case 0x20..<0x7f: return "'\(Unicode.Scalar(byte))'"
-    case 0xa1...0xac, 0xae...0xff: return "'\(Unicode.Scalar(byte))'"
-    default:
-      let digits = String(byte, radix: 16)
-      let padded = (digits.count < 2 ? "0" : "") + digits
-      return byte < 0x80 ? "'\\x\(padded)'" : "'\\u00\(padded)'"
-    }
+    if byte == UInt8(ascii: "\"") { return #"'"'"# }
+    if byte == UInt8(ascii: "'") { return #"'\''"# }
+    return "'"
+      + String(building: { out in Array(String(Unicode.Scalar(byte)).utf8).withBytes { out.appendGoEscaped($0) } })
+      + "'"
   }
 }

@@ -2,11 +2,7 @@
 // 64-bit numbers with or without quotes, bytes as base64, enumerations by name or number, and null for unset fields.
 // Unknown names are skipped, as in etcd's gateway. If a name repeats, the last value wins.
 
-package struct JSONToProto {
-  private let table: MessageTable
-  private let bytes: UnsafeRawBufferPointer
-  private let long: [JSONScanner.LongContainer]
-
+package enum JSONToProto {
   package enum Outcome: Equatable {
     /// A message was appended. Its JSON text ends at this offset.
     case message(end: Int)
@@ -17,237 +13,91 @@ package struct JSONToProto {
   }
 
   /// Converts the first value of `json` and appends the message.
-  package static func convert(
-    _ json: UnsafeRawBufferPointer, _ shape: MessageDescriptor, _ table: MessageTable = .services,
-    into out: inout OutBuffer
-  ) throws(JSONError) -> Outcome {
-    var scanner = JSONScanner(json)
-    switch scanner.scan() {
-    case .nothing: return .nothing
-    case .incomplete: return .incomplete
-    case .malformed(let error): throw error
-    case .value(let end):
-      let converter = JSONToProto(table: table, bytes: json, long: scanner.long)
-      var at = 0
-      let value = converter.value(&at)
-      if value.kind != .null { try converter.message(value, shape, into: &out) }
-      return .message(end: end)
+  package static func convert(_ json: UnsafeRawBufferPointer, _ shape: MessageDescriptor, into out: inout OutBuffer)
+    throws(JSONError) -> Outcome
+  {
+    var reader = JSONReader(json)
+    guard reader.peek() != nil else { return .nothing }
+    do { try message(&reader, shape, into: &out) } catch .truncated { return .incomplete }
+    return .message(end: reader.at)
+  }
+
+  /// The whole value is validated before any field is converted.
+  private static func message(_ reader: inout JSONReader, _ shape: MessageDescriptor, into out: inout OutBuffer)
+    throws(JSONError)
+  {
+    // The last value of each field. If it appears under both of its names, the camel-case one wins.
+    var (values, camelCased) = (MessageDescriptor.ByField(repeating: JSONValue()), 0)
+    let object = try reader.read { name, value in
+      guard let (index, isCamelCase) = name.withContent(shape.field(named:)) else { return }
+      if isCamelCase { camelCased |= 1 << index }
+      if isCamelCase || camelCased & 1 << index == 0 { values[index] = value }
     }
-  }
-
-  // MARK: - Tokenizing
-
-  private enum Kind: String {
-    case object
-    case array
-    case string
-    case number
-    case bool
-    case null
-  }
-
-  /// A value's kind and its bytes, a string's quotes included.
-  private struct Value {
-    let kind: Kind
-    let start: Int
-    let end: Int
-  }
-
-  private func skipSpace(_ at: inout Int) {
-    while at < bytes.count, JSONScanner.isSpace(bytes[at]) { at += 1 }
-  }
-
-  private func skipString(_ at: inout Int) {
-    at += 1
-    while at < bytes.count, bytes[at] != UInt8(ascii: "\"") { at += bytes[at] == UInt8(ascii: "\\") ? 2 : 1 }
-    at = min(at + 1, bytes.count)
-  }
-
-  /// Returns the value at `at` and advances past it. The syntax is already validated, but reads are still
-  /// bounds-checked.
-  private func value(_ at: inout Int) -> Value {
-    skipSpace(&at)
-    guard at < bytes.count else { return Value(kind: .null, start: at, end: at) }
-    let start = at
-    let kind: Kind
-    switch bytes[at] {
-    case UInt8(ascii: "{"): kind = .object
-    case UInt8(ascii: "["): kind = .array
-    case UInt8(ascii: "\""): kind = .string
-    case UInt8(ascii: "t"), UInt8(ascii: "f"): kind = .bool
-    case UInt8(ascii: "n"): kind = .null
-    default: kind = .number
-    }
-    switch kind {
-    case .object, .array: skipContainer(&at)
-    case .string: skipString(&at)
-    case .number, .bool, .null:
-      while at < bytes.count, !isEnd(bytes[at]) { at += 1 }
-    }
-    return Value(kind: kind, start: start, end: at)
-  }
-
-  private func isEnd(_ byte: UInt8) -> Bool {
-    JSONScanner.isSpace(byte) || byte == UInt8(ascii: ",") || byte == UInt8(ascii: "}") || byte == UInt8(ascii: "]")
-  }
-
-  private func skipContainer(_ at: inout Int) {
-    if let end = end(ofLong: at) {
-      at = end
-      return
-    }
-    var depth = 0
-    while at < bytes.count {
-      switch bytes[at] {
-      case UInt8(ascii: "\""):
-        skipString(&at)
+    guard object.kind == .object || object.kind == .null else { throw .mismatch(object, "map[string]json.RawMessage") }
+    for index in shape.fields.indices where values[index].kind != .null {
+      let (field, value) = (shape.fields[index], values[index])
+      guard field.isRepeated else {
+        try append(value, of: reader, as: field, into: &out)
         continue
-      case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
-      case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= 1
-      default: break
       }
-      at += 1
-      if depth == 0 { return }
+      guard value.kind == .array else { throw .mismatch(value, "[]json.RawMessage") }
+      var list = reader.rewound(to: value)
+      _ = try list.read { [reader] (_, element) throws(JSONError) in
+        guard element.kind != .null else { throw .mismatch(element, "\(field.name) element") }
+        try append(element, of: reader, as: field, into: &out)
+      }
     }
   }
 
-  private func end(ofLong start: Int) -> Int? {
-    var (low, high) = (0, long.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if long[middle].start < start { low = middle + 1 } else { high = middle }
-    }
-    return low < long.count && long[low].start == start ? long[low].end : nil
-  }
-
-  private func slice(_ start: Int, _ end: Int) -> UnsafeRawBufferPointer {
-    guard start < end else { return UnsafeRawBufferPointer(start: nil, count: 0) }
-    return UnsafeRawBufferPointer(rebasing: bytes[start..<min(end, bytes.count)])
-  }
-
-  /// A string's bytes between the quotes.
-  private func content(_ value: Value) -> UnsafeRawBufferPointer { slice(value.start + 1, value.end - 1) }
-
-  private func text(_ value: Value) -> String { JSONText.unescaped(content(value)) }
-
-  // MARK: - Messages
-
-  private func message(_ value: Value, _ shape: MessageDescriptor, into out: inout OutBuffer) throws(JSONError) {
-    guard value.kind == .object else { throw .mismatch(value.kind.rawValue, "map[string]json.RawMessage") }
-    // The last value of each name. If a field appears under both of its names, the camel-case one wins.
-    var found = [Value?](repeating: nil, count: shape.fields.count * 2)
-    var at = value.start + 1
-    while true {
-      skipSpace(&at)
-      guard at < value.end, bytes[at] == UInt8(ascii: "\"") else { break }
-      let name = self.value(&at)
-      skipSpace(&at)
-      at += 1
-      let member = self.value(&at)
-      if let place = shape.places[text(name)] { found[place.index * 2 + (place.isCamelCase ? 1 : 0)] = member }
-      skipSpace(&at)
-      if at < value.end, bytes[at] == UInt8(ascii: ",") { at += 1 }
-    }
-    for (index, member) in shape.fields.enumerated() {
-      guard let value = found[index * 2 + 1] ?? found[index * 2], value.kind != .null else { continue }
-      if member.isRepeated { try list(value, member, into: &out) } else { try field(value, member, into: &out) }
-    }
-  }
-
-  private func list(_ value: Value, _ field: MessageField, into out: inout OutBuffer) throws(JSONError) {
-    guard value.kind == .array else { throw .mismatch(value.kind.rawValue, "[]json.RawMessage") }
-    var at = value.start + 1
-    while true {
-      skipSpace(&at)
-      guard at < value.end - 1 else { return }
-      let element = self.value(&at)
-      guard element.kind != .null else { throw .mismatch("null", "\(field.name) element") }
-      try self.field(element, field, into: &out, isElement: true)
-      skipSpace(&at)
-      if at < value.end, bytes[at] == UInt8(ascii: ",") { at += 1 }
-    }
-  }
-
-  private func field(
-    _ value: Value, _ field: MessageField, into out: inout OutBuffer, isElement: Bool = false
-  ) throws(JSONError) {
+  private static func append(
+    _ value: JSONValue, of reader: JSONReader, as field: MessageField, into out: inout OutBuffer
+  )
+    throws(JSONError)
+  {
+    let number: UInt64
     switch field.kind {
-    case .message(let place):
-      let before = out.open(field.number)
-      try message(value, table.messages[place], into: &out)
-      out.close(before)
-    case .bytes, .string:
-      guard value.kind == .string else {
-        throw .mismatch(value.kind.rawValue, field.kind == .bytes ? "[]uint8" : "string")
-      }
-      let before = out.open(field.number)
-      if field.kind == .bytes { try decode(value, into: &out) } else { out.append(text(value)) }
-      out.close(before)
-    case .bool:
-      guard value.kind == .bool else { throw .mismatch(value.kind.rawValue, "bool") }
-      number(bytes[value.start] == UInt8(ascii: "t") ? 1 : 0, field, isElement, into: &out)
-    case .int64: number(UInt64(bitPattern: try integer(value, "int64")), field, isElement, into: &out)
-    case .uint64: number(try integer(value, "uint64"), field, isElement, into: &out)
-    case .uint32: number(UInt64(try integer(value, "uint32") as UInt32), field, isElement, into: &out)
-    case .enumeration(let place):
-      let chosen = try choice(value, table.enums[place])
-      number(UInt64(bitPattern: Int64(chosen)), field, isElement, into: &out)
-    }
-  }
-
-  private func decode(_ value: Value, into out: inout OutBuffer) throws(JSONError) {
-    let content = content(value)
-    guard content.contains(UInt8(ascii: "\\")) else { return try Base64.decode(content, into: &out) }
-    var plain = Array(JSONText.unescaped(content).utf8)
-    let rejection: JSONError? = plain.withUnsafeMutableBytes { bytes in
-      do throws(JSONError) {
-        try Base64.decode(UnsafeRawBufferPointer(bytes), into: &out)
-        return nil
-      } catch { return error }
-    }
-    if let rejection { throw rejection }
-  }
-
-  /// Omits a zero, unless it is a list element or a oneof member.
-  private func number(_ value: UInt64, _ field: MessageField, _ isElement: Bool, into out: inout OutBuffer) {
-    guard value != 0 || isElement || field.isOneof else { return }
-    out.appendVarint(UInt64(field.number) << 3)
-    out.appendVarint(value)
-  }
-
-  private func integer<T: FixedWidthInteger>(_ value: Value, _ type: String) throws(JSONError) -> T {
-    var digits = slice(value.start, value.end)
-    switch value.kind {
-    case .number: break
+    case .message(let shape):
+      var (inner, start) = (reader.rewound(to: value), out.open(field.number))
+      try message(&inner, shape.pointee, into: &out)
+      return out.close(start)
     case .string:
-      digits = content(value)
-      switch JSONScanner.scan(digits) {
-      case .nothing, .incomplete: throw JSONError("unexpected end of JSON input")
-      case .malformed(let error): throw error
-      case .value(let end):
-        var rest = end
-        while rest < digits.count, JSONScanner.isSpace(digits[rest]) { rest += 1 }
-        guard rest == digits.count else { throw .unexpected(digits[rest], "after top-level value") }
-        var at = 0
-        let inner = JSONToProto(table: table, bytes: digits, long: []).value(&at)
-        if inner.kind == .null { return 0 }
-        guard inner.kind == .number else { throw .mismatch(inner.kind.rawValue, type) }
-        digits = UnsafeRawBufferPointer(rebasing: digits[inner.start..<inner.end])
+      guard value.kind == .string else { throw .mismatch(value, "string") }
+      let start = out.open(field.number)
+      out.append(value.string)
+      return out.close(start)
+    case .bytes:
+      guard value.kind == .string else { throw .mismatch(value, "[]uint8") }
+      let start = out.open(field.number)
+      try value.appendBase64(to: &out)
+      return out.close(start)
+    case .bool:
+      guard value.kind == .bool else { throw .mismatch(value, "bool") }
+      number = value.text.equals("true") ? 1 : 0
+    case .int64: number = UInt64(bitPattern: try integer(value, "int64"))
+    case .uint64: number = try integer(value, "uint64")
+    case .uint32: number = UInt64(try integer(value, "uint32") as UInt32)
+    case .enumeration(let shape) where value.kind == .string:
+      guard let index = shape.pointee.names.firstIndex(of: value.string) else {
+        throw JSONError("unknown value \"\(value.string)\" for enum \(shape.pointee.name)")
       }
-    default: throw .mismatch(value.kind.rawValue, type)
+      number = UInt64(index)
+    case .enumeration: number = UInt64(truncatingIfNeeded: try integer(value, "int32") as Int32)
     }
-    let text = String(decoding: digits, as: UTF8.self)
-    guard let number = T(text) else { throw .mismatch("number \(text)", type) }
-    return number
+    guard number != 0 || field.isRepeated || field.isOneof else { return }
+    out.appendVarint(UInt64(field.number) << 3)
+    out.appendVarint(number)
   }
 
-  private func choice(_ value: Value, _ shape: EnumDescriptor) throws(JSONError) -> Int32 {
-    guard value.kind == .string else { return try integer(value, "int32") }
-    let name = text(value)
-    guard let number = shape.names.firstIndex(of: name) else {
-      throw JSONError("unknown value \"\(name)\" for enum \(shape.name)")
+  private static func integer<T: FixedWidthInteger>(_ value: JSONValue, _ type: String) throws(JSONError) -> T {
+    var value = value
+    if value.kind == .string {
+      var inner = JSONReader(value.text)
+      do { value = try inner.readAll() } catch .truncated { throw JSONError("unexpected end of JSON input") }
+      if value.kind == .null { return 0 }
     }
-    return Int32(number)
+    guard value.kind == .number else { throw .mismatch(value, type) }
+    guard let number = T(value.string) else { throw .mismatch(value, type, detail: " " + value.string) }
+    return number
   }
 }
 

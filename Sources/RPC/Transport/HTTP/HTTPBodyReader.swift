@@ -83,7 +83,8 @@ package struct HTTPBodyReader: Sendable {
     case (.afterSize(let size), Self.carriageReturn), (.chunkExtension(let size), Self.carriageReturn):
       return .sizeLineFeed(size: size)
     case (.afterSize(let size), UInt8(ascii: ";")): return try skip(to: .chunkExtension(size: size))
-    case (.afterSize, _) where HTTPSyntax.isSpace(byte), (.chunkExtension, _) where HTTPSyntax.isFieldValue(byte):
+    case (.afterSize, _) where HTTPSyntax.isSpace(byte),
+      (.chunkExtension, _) where HTTPSyntax.allows(byte, in: .fieldValue):
       return try skip(to: state)
     case (.sizeLineFeed(let size), Self.lineFeed):
       extensionBudget += min(size, Self.extensionBytesMax - extensionBudget)
@@ -96,7 +97,7 @@ package struct HTTPBodyReader: Sendable {
   }
 
   private mutating func next(after byte: UInt8, size: Int?) throws(Failure) -> State {
-    guard let digit = JSONText.hexValue(byte) else {
+    guard let digit = Hex.value(byte) else {
       guard let size else { throw .malformed }
       state = .afterSize(size)
       return try next(after: byte)
@@ -119,9 +120,10 @@ package struct HTTPBodyReader: Sendable {
     switch (part, byte) {
     case (.start, Self.carriageReturn): return .trailer(.lastLineFeed)
     case (.start, Self.lineFeed), (.lastLineFeed, Self.lineFeed): return .complete
-    case (.start, _) where HTTPSyntax.isToken(byte), (.name, _) where HTTPSyntax.isToken(byte): return .trailer(.name)
+    case (.start, _) where HTTPSyntax.allows(byte, in: .token), (.name, _) where HTTPSyntax.allows(byte, in: .token):
+      return .trailer(.name)
     case (.name, UInt8(ascii: ":")): return .trailer(.value)
-    case (.value, _) where HTTPSyntax.isFieldValue(byte): return .trailer(.value)
+    case (.value, _) where HTTPSyntax.allows(byte, in: .fieldValue): return .trailer(.value)
     case (.value, Self.carriageReturn): return .trailer(.lineFeed)
     case (.value, Self.lineFeed), (.lineFeed, Self.lineFeed): return .trailer(.start)
     default: throw .malformed

@@ -95,17 +95,18 @@ package struct HTTPRequestHeader {
   // MARK: - Request line
 
   private mutating func takeRequestLine(_ line: HTTPText) throws(Rejection) {
-    guard let first = line.firstIndex(of: UInt8(ascii: " ")), let last = line.lastIndex(of: UInt8(ascii: " ")),
-      first > line.startIndex, last > first + 1, line[..<first].allSatisfy(HTTPSyntax.isToken)
+    let first = HTTPSyntax.skip(.token, in: line).startIndex
+    guard first > line.startIndex, let last = line.lastIndex(of: UInt8(ascii: " ")), last > first + 1,
+      line[first] == UInt8(ascii: " ")
     else { throw .malformed("request line") }
     method = UnsafeRawBufferPointer(rebasing: line[..<first])
     try takeVersion(UnsafeRawBufferPointer(rebasing: line[(last + 1)...]))
     let target = line[(first + 1)..<last]
-    guard target.allSatisfy({ $0 > 0x20 && $0 != 0x7f }), takeTarget(target) else { throw .malformed("request target") }
+    guard HTTPSyntax.skip(.target, in: target).isEmpty, takeTarget(target) else { throw .malformed("request target") }
   }
 
   private mutating func takeVersion(_ text: UnsafeRawBufferPointer) throws(Rejection) {
-    guard text.count == 8, text.starts(with: "HTTP/".utf8), HTTPSyntax.isDigit(text[5]), text[6] == UInt8(ascii: "."),
+    guard text.count == 8, text.hasPrefix("HTTP/"), HTTPSyntax.isDigit(text[5]), text[6] == UInt8(ascii: "."),
       HTTPSyntax.isDigit(text[7])
     else { throw .malformed("HTTP version") }
     guard text[5] == UInt8(ascii: "1") else { throw Rejection(status: 505, reason: "unsupported HTTP version") }
@@ -114,12 +115,12 @@ package struct HTTPRequestHeader {
 
   /// The four forms of RFC 9112, 3.2.
   private mutating func takeTarget(_ target: HTTPText) -> Bool {
-    if method.elementsEqual("CONNECT".utf8) {
+    if method.equals("CONNECT") {
       // Close after the response. The bytes after a CONNECT request may be tunnel data rather than a request.
       connection.close = true
       return takeAuthority(target)
     }
-    if target.elementsEqual("*".utf8) { return method.elementsEqual("OPTIONS".utf8) }
+    if target.matches("*") { return method.equals("OPTIONS") }
     var rest = target
     if target.first != UInt8(ascii: "/") {
       let isSecure = target.prefix(8).matches("https://")
@@ -144,9 +145,11 @@ package struct HTTPRequestHeader {
   /// Splits a header line into its name and value. Nil if the line is malformed. That includes a folded line and white
   /// space before the colon, which a proxy may have read differently.
   private static func split(_ line: HTTPText) -> (name: HTTPText, value: HTTPText)? {
-    guard let colon = line.firstIndex(of: UInt8(ascii: ":")), colon > line.startIndex else { return nil }
-    let (name, value) = (line[..<colon], line[(colon + 1)...].trimmed)
-    return name.allSatisfy(HTTPSyntax.isToken) && value.allSatisfy(HTTPSyntax.isFieldValue) ? (name, value) : nil
+    let rest = HTTPSyntax.skip(.token, in: line)
+    guard rest.first == UInt8(ascii: ":"), rest.startIndex > line.startIndex,
+      HTTPSyntax.skip(.fieldValue, in: rest).isEmpty
+    else { return nil }
+    return (line[..<rest.startIndex], rest.dropFirst().trimmed)
   }
 
   private mutating func takeHeader(_ name: HTTPText, _ value: HTTPText) throws(Rejection) {
@@ -189,9 +192,9 @@ package struct HTTPRequestHeader {
 
   /// A length may be repeated, also as a list (RFC 9112, 6.3).
   private mutating func takeLength(_ value: HTTPText) throws(Rejection) {
-    for element in value.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {
-      let digits = element.trimmed
-      guard digits.allSatisfy(HTTPSyntax.isDigit), let length = Int(String(decoding: digits, as: UTF8.self)),
+    for digits in value.parts() {
+      let length = digits.reduce(0) { $0.multipliedClamped(by: 10).addingClamped(Int($1 & 15)) }
+      guard !digits.isEmpty, digits.allSatisfy(HTTPSyntax.isDigit), length < .max,
         body == .none || body == .bytes(length)
       else { throw .malformed("Content-Length header") }
       body = .bytes(length)

@@ -17,20 +17,37 @@ package enum HTTPSyntax {
 
   static func isSpace(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
 
-  static func isToken(_ byte: UInt8) -> Bool { isAlphanumeric(byte) || "!#$%&'*+-.^_`|~".utf8.contains(byte) }
+  /// The places where a byte may occur.
+  enum Place: UInt8 {
+    case token = 1, fieldValue = 2, target = 4, hostName = 8
+  }
 
-  static func isFieldValue(_ byte: UInt8) -> Bool { (byte >= 0x20 && byte != 0x7f) || byte == UInt8(ascii: "\t") }
+  private nonisolated(unsafe) static let places = lasting(
+    (UInt8.min...UInt8.max).map { byte -> UInt8 in
+      let isAlphanumeric = isDigit(byte) || UInt8(ascii: "a")...UInt8(ascii: "z") ~= byte | 0x20
+      let isVisible = byte > 0x20 && byte != 0x7F
+      let all: [(Place, Bool)] = [
+        (.token, isAlphanumeric || "!#$%&'*+-.^_`|~".utf8.contains(byte)), (.fieldValue, isVisible || isSpace(byte)),
+        (.target, isVisible), (.hostName, isAlphanumeric || "-._~%!$&'()*+,;=".utf8.contains(byte)),
+      ]
+      return all.reduce(0) { $1.1 ? $0 | $1.0.rawValue : $0 }
+    })
 
-  private static func isAlphanumeric(_ byte: UInt8) -> Bool {
-    isDigit(byte) || (byte | 0x20 >= UInt8(ascii: "a") && byte | 0x20 <= UInt8(ascii: "z"))
+  static func allows(_ byte: UInt8, in place: Place) -> Bool { places[Int(byte)] & place.rawValue != 0 }
+
+  /// The text from its first byte that the place does not allow.
+  @inline(__always) static func skip(_ place: Place, in text: HTTPText) -> HTTPText {
+    let places = places
+    var at = text.startIndex
+    while at < text.endIndex, places[Int(text.base[at])] & place.rawValue != 0 { at &+= 1 }
+    return text[at...]
   }
 
   /// A host with an optional port, as in RFC 3986, 3.2. It may be empty.
   static func isHost(_ text: HTTPText) -> Bool {
-    func isName(_ byte: UInt8) -> Bool { isAlphanumeric(byte) || "-._~%!$&'()*+,;=".utf8.contains(byte) }
-    var rest = text.drop(while: isName)
+    var rest = skip(.hostName, in: text)
     if text.first == UInt8(ascii: "[") {
-      rest = text.dropFirst().drop { isName($0) || $0 == UInt8(ascii: ":") }
+      rest = text.dropFirst().drop { allows($0, in: .hostName) || $0 == UInt8(ascii: ":") }
       guard rest.popFirst() == UInt8(ascii: "]") else { return false }
     }
     return rest.isEmpty || (rest.first == UInt8(ascii: ":") && rest.dropFirst().allSatisfy(isDigit))
@@ -38,25 +55,38 @@ package enum HTTPSyntax {
 }
 
 extension Slice where Base == UnsafeRawBufferPointer {
-  var trimmed: HTTPText {
-    var rest = drop(while: HTTPSyntax.isSpace)
-    while let byte = rest.last, HTTPSyntax.isSpace(byte) { rest = rest.dropLast() }
-    return rest
+  @inline(__always) var trimmed: HTTPText {
+    var (start, end) = (startIndex, endIndex)
+    while start < end, HTTPSyntax.isSpace(base[start]) { start &+= 1 }
+    while start < end, HTTPSyntax.isSpace(base[end &- 1]) { end &-= 1 }
+    return base[start..<end]
   }
 
-  /// The elements of a list, without the empty ones.
-  func elements(separator: Unicode.Scalar = ",") -> [HTTPText] {
-    split(separator: UInt8(ascii: separator)).map(\.trimmed).filter { !$0.isEmpty }
+  /// The elements of a list, with the empty ones.
+  func parts(separator: Unicode.Scalar = ",") -> some Sequence<HTTPText> {
+    HTTPList(rest: self, separator: UInt8(ascii: separator))
   }
 
-  /// Ignores ASCII case. `text` is in lower case.
-  func matches(_ text: StaticString) -> Bool {
-    guard count == text.utf8CodeUnitCount else { return false }
-    let other = UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount)
-    return zip(self, other).allSatisfy { byte, expected in
-      let isUpper = byte >= UInt8(ascii: "A") && byte <= UInt8(ascii: "Z")
-      return (isUpper ? byte | 0x20 : byte) == expected
-    }
+  func elements(separator: Unicode.Scalar = ",") -> some Sequence<HTTPText> {
+    parts(separator: separator).lazy.filter { !$0.isEmpty }
+  }
+
+  /// Ignores ASCII case, for text without control characters. `text` is in lower case.
+  @inline(__always) func matches(_ text: StaticString) -> Bool {
+    count == text.utf8CodeUnitCount && (0..<count).allSatisfy { base[startIndex &+ $0] | 0x20 == text.utf8Start[$0] }
+  }
+}
+
+/// Unlike `split`, it allocates nothing.
+private struct HTTPList: Sequence, IteratorProtocol {
+  var rest: HTTPText?
+  let separator: UInt8
+
+  mutating func next() -> HTTPText? {
+    guard let text = rest else { return nil }
+    let end = text.firstIndex(of: separator)
+    rest = end.map { text[($0 + 1)...] }
+    return text[..<(end ?? text.endIndex)].trimmed
   }
 }
 
@@ -69,7 +99,7 @@ struct HTTPLines {
 
   /// Nil if no complete line is left.
   mutating func next() -> HTTPText? {
-    guard let end = bytes[at...].firstIndex(of: UInt8(ascii: "\n")) else { return nil }
+    guard let end = bytes.find("\n", from: at) else { return nil }
     let hasReturn = end > at && bytes[end - 1] == UInt8(ascii: "\r")
     defer { at = end + 1 }
     return bytes[at..<(hasReturn ? end - 1 : end)]

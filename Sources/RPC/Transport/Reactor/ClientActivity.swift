@@ -15,16 +15,11 @@ package struct Excerpt: CustomStringConvertible, Sendable {
 
   package var isEmpty: Bool { count == 0 }
 
-  /// Other bytes than printable ASCII are escaped, so that no client can forge a line or control a terminal.
+  /// No client may forge a line or control a terminal.
+  private static let escapes = Escapes(printableExcept: #"\"#)
+
   package var description: String {
-    var text = ""
-    for byte in withUnsafeBytes(of: bytes, { Array($0.prefix(count)) }) {
-      if byte >= 0x20 && byte < 0x7f && byte != UInt8(ascii: "\\") {
-        text.unicodeScalars.append(Unicode.Scalar(byte))
-      } else {
-        text += "\\x" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
-      }
-    }
+    let text = withUnsafeBytes(of: bytes) { Self.escapes.text(of: $0.prefix(count)) }
     return count > MemoryLayout.size(ofValue: bytes) ? text + "…(\(count) bytes)" : text
   }
 }

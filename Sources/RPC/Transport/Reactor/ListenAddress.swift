@@ -15,23 +15,14 @@ package enum ListenAddress: Equatable, Sendable {
       self = .unix(path: path)
       return
     }
-    guard text.hasPrefix("http://") else { return nil }
-    var rest = Substring(text.dropFirst(7))
-    if rest.hasSuffix("/") { rest = rest.dropLast() }
-    guard let colon = rest.lastIndex(of: ":"), let port = UInt16(rest[rest.index(after: colon)...]) else { return nil }
-    var host = rest[..<colon]
-    if host.hasPrefix("["), host.hasSuffix("]") {
-      host = host.dropFirst().dropLast()
-    } else if host.contains(":") {
-      return nil
-    }
-    guard !host.contains("/") else { return nil }
-    self = .tcp(host: String(host), port: port)
+    guard text.hasPrefix("http://"), let place = try? HostPort(text.dropFirst(7).dropLast(text.hasSuffix("/") ? 1 : 0))
+    else { return nil }
+    self = .tcp(host: place.host, port: place.port)
   }
 
   package var description: String {
     switch self {
-    case .tcp(let host, let port): host.contains(":") ? "http://[\(host)]:\(port)" : "http://\(host):\(port)"
+    case .tcp(let host, let port): "http://\(HostPort(host: host, port: port))"
     case .unix(let path): "unix://\(path)"
     }
   }
@@ -60,33 +51,23 @@ package enum ListenAddress: Equatable, Sendable {
   }
 
   private func listenTCP(_ host: String, _ port: UInt16, _ backlog: Int32) throws(ReactorError) -> [Int32] {
-    var hints = addrinfo()
-    hints.ai_family = AF_UNSPEC
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    hints.ai_flags = AI_PASSIVE | AI_NUMERICSERV
-    var found: UnsafeMutablePointer<addrinfo>?
-    let rc = getaddrinfo(["", "0.0.0.0", "::"].contains(host) ? nil : host, String(port), &hints, &found)
-    guard rc == 0 else {
-      throw ReactorError(call: "look up \(host): \(String(cString: gai_strerror(rc)))", code: EADDRNOTAVAIL)
-    }
-    defer { freeaddrinfo(found) }
+    var addresses: ArraySlice<SocketAddress>
+    do {
+      let name = ["", "0.0.0.0", "::"].contains(host) ? nil : host
+      addresses = try SocketAddress.resolve(name, port: port, flags: AI_PASSIVE)[...]
+    } catch { throw ReactorError(call: error.description, code: error.code) }
     var descriptors: [Int32] = []
-    var next = found
-    while let entry = next {
-      next = entry.pointee.ai_next
-      guard let address = entry.pointee.ai_addr else { continue }
-      if port == 0, let first = descriptors.first {
-        // The port is at offset 2 in both `sockaddr_in` and `sockaddr_in6`.
-        let chosen = UInt16(truncatingIfNeeded: nt_local_port(first)).bigEndian
-        UnsafeMutableRawPointer(address).storeBytes(of: chosen, toByteOffset: 2, as: UInt16.self)
-      }
-      let descriptor = nt_listen(address, entry.pointee.ai_addrlen, backlog)
+    while var address = addresses.popFirst() {
+      if port == 0, let first = descriptors.first { address.setPort(UInt16(truncatingIfNeeded: nt_local_port(first))) }
+      let descriptor = address.withSystemAddress { nt_listen($0, $1, backlog) }
       if descriptor >= 0 {
         descriptors.append(descriptor)
         continue
       }
       // Skip an unavailable address family: a host without IPv6 still resolves localhost in both families.
-      if !descriptors.isEmpty || next != nil, descriptor == -EAFNOSUPPORT || descriptor == -EADDRNOTAVAIL { continue }
+      if !descriptors.isEmpty || !addresses.isEmpty, descriptor == -EAFNOSUPPORT || descriptor == -EADDRNOTAVAIL {
+        continue
+      }
       for descriptor in descriptors { close(descriptor) }
       throw ReactorError(call: "listen on \(self.description)", code: -descriptor)
     }

@@ -15,5 +15,5 @@ package struct ReactorError: Error, Equatable, CustomStringConvertible {
   }
 
   @usableFromInline
-  package var description: String { "\(call): \(String(cString: strerror(code)))" }
+  package var description: String { "\(call): \(systemMessage(code))" }
 }

@@ -32,21 +32,13 @@ package struct WebSocketHandshake {
       + "Sec-WebSocket-Accept: \(accept)\r\n\(selected)\r\n"
   }
 
-  private static func isNonce(_ key: HTTPText) -> Bool {
-    var nonce = OutBuffer()
-    defer { nonce.free() }
-    do { try Base64.decode(UnsafeRawBufferPointer(rebasing: key), into: &nonce) } catch { return false }
-    return nonce.count == 16
-  }
+  private static func isNonce(_ key: HTTPText) -> Bool { Base64.decode(key)?.count == 16 }
 
   private static func accept(_ key: HTTPText) -> String? {
     let input = Array(key) + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11".utf8
     var digest = [UInt8](repeating: 0, count: 20)
     guard EVP_Digest(input, input.count, &digest, nil, EVP_sha1(), nil) == 1 else { return nil }
-    var text = OutBuffer()
-    defer { text.free() }
-    digest.withUnsafeBytes { Base64.encode($0, into: &text) }
-    return String(decoding: text.bytes, as: UTF8.self)
+    return Base64.encode(digest)
   }
 
   private static func cookie(_ name: String, in head: HTTPRequestHeader) -> [UInt8]? {

@@ -93,7 +93,5 @@ package struct WebSocketReader {
     return code
   }
 
-  private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool {
-    !transcode(bytes.makeIterator(), from: UTF8.self, to: UTF8.self, stoppingOnError: true) { _ in }
-  }
+  private static func isUTF8(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.invalidUTF8 == nil }
 }

@@ -17,11 +17,10 @@ enum CleanPath {
   private static func hasUncleanSegment(_ path: UnsafeRawBufferPointer) -> Bool {
     guard path.first == UInt8(ascii: "/") else { return false }
     var start = 1
-    for at in 1...path.count where at == path.count || path[at] == UInt8(ascii: "/") {
-      let part = path[start..<at]
-      if part.isEmpty, at < path.count { return true }
-      if part.count == 1 || part.count == 2, part.allSatisfy({ $0 == UInt8(ascii: ".") }) { return true }
-      start = at + 1
+    while start < path.count {
+      let end = path.find("/", from: start) ?? path.count
+      if end - start <= 2, path[start..<end].allSatisfy({ $0 == UInt8(ascii: ".") }) { return true }
+      start = end + 1
     }
     return false
   }

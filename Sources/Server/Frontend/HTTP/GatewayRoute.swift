@@ -25,12 +25,10 @@ struct GatewayRoute: Sendable {
     style = row.form == .unary ? .unary : .stream
   }
 
-  /// Keyed by the path after the version prefix.
-  private static let table: [String: GatewayRoute] = {
-    var table: [String: GatewayRoute] = [:]
-    for rpc in RPC.allCases { for path in rpc.row.paths { table[path] = GatewayRoute(rpc) } }
-    return table
-  }()
+  /// The paths after the version prefix. A search is cheaper than a hash, because the usual calls come first.
+  private static let table = RPC.allCases.flatMap { rpc in
+    rpc.row.paths.compactMap { path in GatewayRoute(rpc).map { (path: Array(path.utf8), route: $0) } }
+  }
 
   enum Found {
     case route(GatewayRoute)
@@ -39,10 +37,11 @@ struct GatewayRoute: Sendable {
 
   /// Nil if the path has no gateway prefix. The older prefixes have the same calls.
   static func find(_ path: UnsafeRawBufferPointer) -> Found? {
-    for prefix in ["/v3/", "/v3beta/", "/v3alpha/"] where path.starts(with: prefix.utf8) {
-      let name = String(decoding: path.dropFirst(prefix.utf8.count), as: UTF8.self)
-      return table[name].map(Found.route) ?? .nothing
-    }
-    return nil
+    guard path.hasPrefix("/v3/") || path.hasPrefix("/v3beta/") || path.hasPrefix("/v3alpha/"),
+      let end = path.find("/", from: 1)
+    else { return nil }
+    let name = path.after(end + 1)
+    let index = table.indices.first { table[$0].path.count == name.count && table[$0].path.withBytes(name.hasPrefix) }
+    return index.map { .route(table[$0].route) } ?? .nothing
   }
 }

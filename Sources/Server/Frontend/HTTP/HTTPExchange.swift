@@ -1,16 +1,17 @@
-// The state of an HTTP/1.1 request whose body or response is pending. Only the reactor's thread accesses it.
+// The state of an HTTP/1.1 request whose body or response is pending. Only the reactor's thread accesses it. No
+// access to a field calls code that uses the same field, so those of every request skip the run-time exclusivity check.
 import NeedletailServices
 import NeedletailTransport
 
 /// The HTTP state of a connection, created by the first request that needs it.
 final class HTTPConnection {
-  var exchange: HTTPExchange?
+  @exclusivity(unchecked) var exchange: HTTPExchange?
   /// Set instead of `exchange` for a v2 API request.
-  var v2: V2Exchange?
+  @exclusivity(unchecked) var v2: V2Exchange?
   /// Set instead of `exchange` for a health check that waits for ReadIndex.
-  var page: WaitingEndpointRequest?
+  @exclusivity(unchecked) var page: WaitingEndpointRequest?
   /// Numbers the exchanges, so that a late response is not mistaken for that of the next exchange.
-  var lastNumber: UInt32 = 0
+  @exclusivity(unchecked) var lastNumber: UInt32 = 0
 
   var heldBytes: Int {
     (exchange?.text.capacity ?? 0) + (exchange?.responseOptions.socket?.message.capacity ?? 0)
@@ -88,14 +89,14 @@ final class HTTPExchange {
   let number: UInt32
   let route: GatewayRoute
   var rpc: RPC { route.rpc }
-  var responseOptions: HTTPResponseOptions
+  @exclusivity(unchecked) var responseOptions: HTTPResponseOptions
   var startedAt_ns: UInt64
-  var phase = Phase.body
+  @exclusivity(unchecked) var phase = Phase.body
   /// Not empty if the call has started but has not reached its handler. The end of the exchange then finishes it.
-  var pending = CallPast()
-  var reader: HTTPBodyReader
+  @exclusivity(unchecked) var pending = CallPast()
+  @exclusivity(unchecked) var reader: HTTPBodyReader
   /// Body bytes that have been received but not parsed.
-  var text = OutBuffer.fallible
+  @exclusivity(unchecked) var text = OutBuffer.fallible
   /// `text` is compressed with gzip.
   var isPacked = false
   /// The response headers have been written.
@@ -105,7 +106,7 @@ final class HTTPExchange {
   /// The auth token, kept only if it may be needed.
   var token: [UInt8] = []
   var requiresLeader = false
-  var deadline: Deadline?
+  @exclusivity(unchecked) var deadline: Deadline?
   /// The call's permit, if concurrent calls are limited.
   var place: GatewayPermit?
 

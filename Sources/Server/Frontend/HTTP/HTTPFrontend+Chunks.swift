@@ -89,8 +89,7 @@ extension HTTPFrontend {
     try ProtoToJSON.appendElements(message, of: pairs, &exchange.isFirstPair, into: &text)
     guard isLast else { return }
     text.append("]")
-    var isFirst = false
-    try ProtoToJSON.append(message, shape, except: pairs.number, &isFirst, into: &text)
+    try ProtoToJSON.append(message, shape, except: pairs.number, isFirst: false, into: &text)
     text.append("}")
   }
 

@@ -16,7 +16,7 @@ extension HTTPFrontend {
     let parameters = QueryParameters(head.query)
     let isKnown = path == "/health" || HealthCheck.checks(for: path) != nil || (path == "/version" && !isMetricsOnly)
     guard isKnown else { return respond(connection, responseOptions, 404, "404 page not found\n") }
-    guard head.method.elementsEqual("GET".utf8) else {
+    guard head.method.equals("GET") else {
       return respond(connection, responseOptions, 405, "Method Not Allowed\n", fields: "Allow: GET\r\n")
     }
     let request = EndpointRequest(path: path, parameters: parameters, responseOptions: responseOptions)

@@ -17,7 +17,7 @@ extension HTTPFrontend {
       respond(connection, responseOptions, code, text)
     }
     guard case .route(let route) = found else { return reject(404, "Not Found\n") }
-    guard isUpgrade || head.method.elementsEqual("POST".utf8) else { return reject(405, "Method Not Allowed\n") }
+    guard isUpgrade || head.method.equals("POST") else { return reject(405, "Method Not Allowed\n") }
     // As in etcd: the gateway ignores client certificates, so it rejects a client that may be relying on one.
     if calls.isAuthEnabled, calls.context.usesCertificates, connection.pointee.certificateName != nil {
       return reject(
@@ -91,12 +91,8 @@ extension HTTPFrontend {
       let isEarly = calls.streamMustWait(connection, stream: exchange.number, requiresLeader: exchange.requiresLeader)
       return isEarly ? wait(&calls, connection, exchange) : openStream(&calls, connection, exchange)
     }
-    var message = OutBuffer.fallible
-    var reply = OutBuffer.fallible
-    defer {
-      message.free()
-      reply.free()
-    }
+    var message = spareMessage.take()
+    defer { spareMessage.giveBack(&message) }
     do { try decode(exchange, into: &message) } catch {
       return fail(&calls, connection, exchange, error, closing: false)
     }
@@ -114,8 +110,8 @@ extension HTTPFrontend {
       switch try calls.respond(exchange.rpc, message.bytes, connection, address) {
       case .responded:
         let size = connection.pointee.output.count - mark
-        try takeOutput(connection, from: mark, into: &reply)
-        end(&calls, connection, exchange, reply.bytes)
+        guard !connection.pointee.output.isRejected else { throw .outOfMemory }
+        end(&calls, connection, exchange, connection.pointee.output.bytes.after(mark), at: mark)
         calls.finish(call, .ok, responseBytes: size, connection)
       case .deferred: break
       case .notInMemory:
@@ -173,16 +169,6 @@ extension HTTPFrontend {
     serve(&calls, connection, exchange)
   }
 
-  /// Moves a response out of the connection's output, where the handlers write it, so that it can be converted to JSON.
-  private func takeOutput(
-    _ connection: ConnectionPointer, from mark: Int, into message: inout OutBuffer
-  ) throws(StatusError) {
-    guard !connection.pointee.output.isRejected else { throw StatusError.outOfMemory }
-    message.append(UnsafeRawBufferPointer(rebasing: connection.pointee.output.bytes[mark...]))
-    connection.pointee.output.truncate(to: mark)
-    guard !message.isRejected else { throw StatusError.outOfMemory }
-  }
-
   func address(_ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange)
     -> ReplyAddress
   {
@@ -203,19 +189,23 @@ extension HTTPFrontend {
     connection.pointee.heldBytes = 0
   }
 
-  /// Responds with a protobuf message, converted to JSON.
+  /// Responds with a protobuf message, converted to JSON. That replaces the connection's output from `mark` on, where
+  /// the handlers write the message.
   private mutating func end(
-    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer
+    _ calls: inout Calls, _ connection: ConnectionPointer, _ exchange: HTTPExchange, _ message: UnsafeRawBufferPointer,
+    at mark: Int
   ) {
-    var text = OutBuffer.fallible
-    defer { text.free() }
+    var text = spareText.take()
+    defer { spareText.giveBack(&text) }
+    // The usual size of the JSON. Growing to it would copy the text several times.
+    _ = text.reserve(min(2 * message.count + 256, 1 << 20))
     do {
+      defer { connection.pointee.output.truncate(to: mark) }
       try ProtoToJSON.convert(message, exchange.route.response, into: &text)
     } catch {
       return fail(&calls, connection, exchange, StatusError(.internal, "needletail: \(error)"), closing: false)
     }
     if text.isRejected { return fail(&calls, connection, exchange, .outOfMemory, closing: false) }
-    let mark = connection.pointee.output.count
     if let socket = exchange.responseOptions.socket {
       socket.send(.text, text.bytes, on: connection)
     } else {
@@ -268,9 +258,9 @@ extension HTTPFrontend {
     var text = OutBuffer()
     defer { text.free() }
     text.append("{\"error\":")
-    JSONText.append(error.message, to: &text)
+    text.appendJSONString(error.message)
     text.append(",\"message\":")
-    JSONText.append(error.message, to: &text)
+    text.appendJSONString(error.message)
     text.append(",\"code\":\(error.code.rawValue)}")
     if let socket = responseOptions.socket {
       socket.send(.text, text.bytes, on: connection)
@@ -294,7 +284,7 @@ extension HTTPFrontend {
     let code = StatusCode(rawValue: mail.pointee.status) ?? .unknown
     if address.isStreamed { return completeStreamed(&calls, connection, exchange, code, mail.body) }
     if code == .ok {
-      end(&calls, connection, exchange, mail.body)
+      end(&calls, connection, exchange, mail.body, at: connection.pointee.output.count)
     } else {
       let error = StatusError(code, String(decoding: mail.body, as: UTF8.self))
       fail(&calls, connection, exchange, error, closing: error == .stopped)

@@ -9,7 +9,6 @@ extension HTTPFrontend {
 
   private static func reason(_ code: Int) -> String {
     switch code {
-    case 200: "OK"
     case 201: "Created"
     case 204: "No Content"
     case 301: "Moved Permanently"
@@ -37,28 +36,34 @@ extension HTTPFrontend {
   }
 
   /// If `length` is nil, the body is chunked. For an HTTP/1.0 client it instead ends when the connection closes.
-  private func head(
-    _ responseOptions: HTTPResponseOptions, _ code: Int, type: String?, length: Int?, fields: String, closing: Bool
-  ) -> String {
-    var head = "HTTP/1.1 \(code) \(HTTPFrontend.reason(code))\r\n"
-    if let origin = responseOptions.allowedOrigin {
-      head += "Access-Control-Allow-Headers: accept, content-type, authorization\r\n"
-      head += "Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n"
-      head += "Access-Control-Allow-Origin: \(origin)\r\n"
+  private func appendHead(
+    _ options: HTTPResponseOptions, _ code: Int, type: String?, length: Int?, fields: String, closing: Bool,
+    to out: inout OutBuffer
+  ) {
+    if code == 200 {
+      out.append("HTTP/1.1 200 OK\r\n")
+    } else {
+      out.append("HTTP/1.1 \(code) \(HTTPFrontend.reason(code))\r\n")
     }
-    if let type { head += "Content-Type: \(type)\r\n" }
-    if type == HTTPFrontend.plainText { head += "X-Content-Type-Options: nosniff\r\n" }
-    head += fields + "Date: \(HTTPDate.now())\r\n"
+    if let origin = options.allowedOrigin {
+      out.append("Access-Control-Allow-Headers: accept, content-type, authorization\r\n")
+      out.append("Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n")
+      out.appendField("Access-Control-Allow-Origin: ") { $0.append(origin) }
+    }
+    if let type { out.appendField("Content-Type: ") { $0.append(type) } }
+    if type == HTTPFrontend.plainText { out.append("X-Content-Type-Options: nosniff\r\n") }
+    out.append(fields)
+    out.appendField("Date: ", date.append)
     if code == 204 {
       // A 204 response has no Content-Length.
     } else if let length {
-      head += "Content-Length: \(length)\r\n"
-    } else if responseOptions.supportsChunked {
-      head += "Transfer-Encoding: chunked\r\n"
+      out.appendField("Content-Length: ") { $0.append(decimal: length) }
+    } else if options.supportsChunked {
+      out.append("Transfer-Encoding: chunked\r\n")
     }
-    if closing { return head + "Connection: close\r\n\r\n" }
     // An HTTP/1.0 client would otherwise wait for the connection to close.
-    return head + (responseOptions.supportsChunked ? "\r\n" : "Connection: keep-alive\r\n\r\n")
+    out.append(
+      closing ? "Connection: close\r\n\r\n" : options.supportsChunked ? "\r\n" : "Connection: keep-alive\r\n\r\n")
   }
 
   /// Appends a complete response, and then closes the connection unless `responseOptions.keepsAlive` is set.
@@ -67,8 +72,9 @@ extension HTTPFrontend {
     _ body: UnsafeRawBufferPointer,
     type: String?, fields: String = ""
   ) {
-    connection.pointee.output.append(
-      head(responseOptions, code, type: type, length: body.count, fields: fields, closing: !responseOptions.keepsAlive))
+    appendHead(
+      responseOptions, code, type: type, length: body.count, fields: fields, closing: !responseOptions.keepsAlive,
+      to: &connection.pointee.output)
     if !responseOptions.isHead { connection.pointee.output.append(body) }
     if !responseOptions.keepsAlive { connection.pointee.finish() }
   }
@@ -87,8 +93,9 @@ extension HTTPFrontend {
   func beginChunks(_ connection: ConnectionPointer, _ responseOptions: HTTPResponseOptions, fields: String = "") {
     if let socket = responseOptions.socket { return socket.send(.text, isFinal: false, on: connection) }
     let closing = !responseOptions.keepsAlive || !responseOptions.supportsChunked
-    connection.pointee.output.append(
-      head(responseOptions, 200, type: HTTPFrontend.json, length: nil, fields: fields, closing: closing))
+    appendHead(
+      responseOptions, 200, type: HTTPFrontend.json, length: nil, fields: fields, closing: closing,
+      to: &connection.pointee.output)
   }
 
   func appendChunk(
@@ -111,21 +118,21 @@ extension HTTPFrontend {
   }
 }
 
-/// The HTTP date format: Sun, 06 Nov 1994 08:49:37 GMT.
-enum HTTPDate {
-  private static let days = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"]
-  private static let months = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-  ]
+extension OutBuffer {
+  @inline(__always) fileprivate mutating func appendField(_ start: StaticString, _ value: (inout OutBuffer) -> Void) {
+    append(start)
+    value(&self)
+    append("\r\n")
+  }
+}
 
-  static func now() -> String {
-    var seconds = time(nil)
-    var parts = tm()
-    gmtime_r(&seconds, &parts)
-    func two(_ number: Int32) -> String { number < 10 ? "0\(number)" : "\(number)" }
-    let day = days[Int(parts.tm_wday) % 7]
-    let month = months[Int(parts.tm_mon) % 12]
-    let clock = "\(two(parts.tm_hour)):\(two(parts.tm_min)):\(two(parts.tm_sec))"
-    return "\(day), \(two(parts.tm_mday)) \(month) \(parts.tm_year + 1900) \(clock) GMT"
+/// One reactor's current date. It is formatted once a second, because that takes a lock of the whole process.
+final class HTTPDate {
+  @exclusivity(unchecked) private var current = (seconds: -1, text: "")
+
+  func append(to out: inout OutBuffer) {
+    let now = time(nil)
+    if now != current.seconds { current = (now, utcText(now, format: "%a, %d %b %Y %H:%M:%S GMT")) }
+    out.append(current.text)
   }
 }

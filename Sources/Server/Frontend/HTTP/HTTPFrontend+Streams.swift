@@ -179,7 +179,7 @@ extension HTTPFrontend {
       appendLine(connection, exchange) { text in
         let codes = "\"grpc_code\":\(error.code.rawValue),\"http_code\":\(error.code.httpCode)"
         text.append("{\"error\":{\(codes),\"message\":")
-        JSONText.append(error.message, to: &text)
+        text.appendJSONString(error.message)
         text.append("}}")
       }
       endStream(connection, exchange, after: error)

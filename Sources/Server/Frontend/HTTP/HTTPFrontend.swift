@@ -9,6 +9,10 @@ struct HTTPFrontend: Frontend {
   var deadlines = CallDeadlines()
   /// The generations of connections that have opened a stream that requires a leader, by their slots.
   var leaderStreams: [UInt32: UInt32]?
+  let date = HTTPDate()
+  /// For a call's request as protobuf, and its response as JSON.
+  let spareMessage = SpareBuffer()
+  let spareText = SpareBuffer()
 
   static var headLimit: Int { 16 << 10 }
   /// The size limit of a request's JSON. It allows for base64, which adds a third, and for white space and field names.
@@ -84,7 +88,7 @@ struct HTTPFrontend: Frontend {
     let gateway = calls.context.http.servesGateway ? GatewayRoute.find(head.path) : nil
     let isV2 = gateway == nil && isV2(&calls, head)
     // Only gateway POSTs and v2 requests have their body read. Any other body closes the connection after the response.
-    if head.hasBody, !isV2, gateway == nil || !head.method.elementsEqual("POST".utf8) {
+    if head.hasBody, !isV2, gateway == nil || !head.method.equals("POST") {
       responseOptions.keepsAlive = false
     }
     if connection.pointee.isOverLimit {
@@ -105,7 +109,7 @@ struct HTTPFrontend: Frontend {
       return respond(connection, responseOptions, 301, "", type: nil, fields: "Location: \(path)\(query)\r\n")
     }
     let role = calls.context.http.roles.role(of: connection)
-    if head.method.elementsEqual("OPTIONS".utf8), role != .calls {
+    if head.method.equals("OPTIONS"), role != .calls {
       return respond(connection, responseOptions, 200, "", type: nil)
     }
     switch role {
@@ -121,7 +125,7 @@ struct HTTPFrontend: Frontend {
   private func responseOptions(_ calls: inout Calls, of head: HTTPRequestHeader) -> HTTPResponseOptions {
     var responseOptions = HTTPResponseOptions()
     responseOptions.keepsAlive = head.keepsAlive
-    responseOptions.isHead = head.method.elementsEqual("HEAD".utf8)
+    responseOptions.isHead = head.method.equals("HEAD")
     responseOptions.supportsChunked = head.minorVersion >= 1
     responseOptions.allowedOrigin = calls.context.http.browsers.allowedOrigin(
       String(decoding: head.origin, as: UTF8.self))
@@ -206,5 +210,19 @@ extension BrowserPolicy.Request {
     self.init(
       origin: String(decoding: head.origin, as: UTF8.self), host: String(decoding: head.host, as: UTF8.self),
       isSecure: connection.pointee.isSecure, isV2OnLoopback: isV2 && connection.pointee.client.name.address.isLoopback)
+  }
+}
+
+/// Lets small calls use the same memory in turn.
+final class SpareBuffer {
+  @exclusivity(unchecked) private var kept = OutBuffer.fallible
+
+  deinit { kept.free() }
+
+  func take() -> OutBuffer { exchange(&kept, with: .fallible) }
+
+  func giveBack(_ buffer: inout OutBuffer) {
+    buffer.removeAll()
+    if buffer.capacity <= 16 << 10, kept.capacity == 0 { kept = buffer } else { buffer.free() }
   }
 }

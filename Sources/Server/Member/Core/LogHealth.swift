@@ -1,6 +1,7 @@
 // Handles a full or stalled WAL disk. Records that the WAL has accepted are kept and written again. Reads continue.
 import Glibc
 import NeedletailWAL
+import NeedletailSystem
 
 struct LogHealth {
   private let options: ConsensusOptions
@@ -73,7 +74,7 @@ struct LogHealth {
     let lacking = code == EMFILE || code == ENFILE ? "descriptor" : "space"
     effects.log(
       .error, "no \(lacking) left for the write-ahead log: rejecting writes",
-      ["at": what, "error": String(cString: strerror(code))])
+      ["at": what, "error": systemMessage(code)])
   }
 
   func checkInvariants() {

@@ -12,6 +12,7 @@ import Glibc
 import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
+import NeedletailSystem
 
 /// Owned by the node. The lock is held until `close`.
 package final class DataDirectory: MemberDirectory {
@@ -30,8 +31,8 @@ package final class DataDirectory: MemberDirectory {
     _ path: String, log: String? = nil, identity: StoreIdentity = ClusterPlan().identity, isReplica: Bool = false
   ) throws(RecoveryError) {
     self.path = path
-    try DataDirectory.makeDirectory(path)
-    try DataDirectory.makeDirectory(path + "/member")
+    try MemberFile.makeDirectory(path)
+    try MemberFile.makeDirectory(path + "/member")
     lock = try DataDirectory.takeLock(path + "/member/lock", O_RDWR | O_CREAT, of: path)
     do throws(RecoveryError) {
       identityFile = try DataDirectory.loadIdentity(path + "/member", identity, isReplica: isReplica)
@@ -43,7 +44,7 @@ package final class DataDirectory: MemberDirectory {
             : "this is a replica's data directory: start with --replica-of, or choose another --data-dir")
       }
       if isReplica { return }
-      if let log { try DataDirectory.makeDirectory(log) }
+      if let log { try MemberFile.makeDirectory(log) }
       logOwner = try LogOwner(of: log ?? logPath, for: path, hasNamed: log != nil)
       // Without this check, the advice to move the WAL would be about that of another directory.
       if let log, !DataDirectory.holdsLog(log) { _ = try LogOwner(of: logPath, for: path, hasNamed: true) }
@@ -51,7 +52,7 @@ package final class DataDirectory: MemberDirectory {
         if DataDirectory.holdsLog(log), !hasLog { unlink(logPath) }
         try DataDirectory.place(log: logPath, in: log)
       }
-      try DataDirectory.makeDirectory(logPath)
+      try MemberFile.makeDirectory(logPath)
       logLock = try DataDirectory.takeLock(logPath, O_RDONLY | O_DIRECTORY, of: logPath)
     } catch {
       Glibc.close(lock)
@@ -86,31 +87,15 @@ package final class DataDirectory: MemberDirectory {
 
   /// The path and its ancestors that do not exist, deepest first.
   package static func missing(_ path: String) -> [String] {
-    let parent = parent(of: path)
+    let parent = parentDirectory(of: path)
     guard access(path, F_OK) != 0, errno == ENOENT, parent != path else { return [] }
     return [path] + missing(parent)
-  }
-
-  /// Durably creates a directory and its missing ancestors. Succeeds if the directory exists.
-  package static func makeDirectory(_ path: String) throws(RecoveryError) {
-    var made = mkdir(path, 0o700)
-    let parent = parent(of: path)
-    if made != 0, errno == ENOENT, parent != path, parent != "." {
-      try makeDirectory(parent)
-      made = mkdir(path, 0o700)
-    }
-    let code = errno
-    if made == 0 { return try syncDirectory(parent) }
-    var status = stat()
-    guard code == EEXIST, stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-      throw .system(operation: "create directory", path: path, code: code == EEXIST ? ENOTDIR : code)
-    }
   }
 
   /// Places the WAL in another directory through a symbolic link, so later starts find it with or without --wal-dir.
   /// Throws if a WAL already exists elsewhere.
   package static func place(log link: String, in directory: String) throws(RecoveryError) {
-    try makeDirectory(directory)
+    try MemberFile.makeDirectory(directory)
     guard let resolved = resolvedPath(directory) else { throw .system(operation: "find", path: directory, code: errno) }
     if let there = resolvedPath(link) {
       if there == resolved { return }
@@ -118,7 +103,7 @@ package final class DataDirectory: MemberDirectory {
       guard rmdir(link) == 0 else { throw .logElsewhere(log: there, wanted: resolved) }
     }
     guard symlink(resolved, link) == 0 else { throw .system(operation: "link", path: link, code: errno) }
-    try syncDirectory(parent(of: link))
+    try MemberFile.syncName(of: link)
   }
 
   package static func takeLock(
@@ -136,21 +121,6 @@ package final class DataDirectory: MemberDirectory {
     return descriptor
   }
 
-  package static func parent(of path: String) -> String { parentDirectory(of: path) }
-
-  /// Replaces a small file atomically. It is durable on return.
-  static func replace(_ name: String, in directory: String, with bytes: [UInt8]) throws(RecoveryError) {
-    let (file, temporary) = ("\(directory)/\(name)", "\(directory)/\(name).tmp")
-    let descriptor = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw .system(operation: "create", path: temporary, code: errno) }
-    let written = write(descriptor, bytes, bytes.count)
-    let code = written < 0 ? errno : written < bytes.count ? ENOSPC : fsync(descriptor) != 0 ? errno : 0
-    Glibc.close(descriptor)
-    guard code == 0 else { throw .system(operation: "write", path: temporary, code: code) }
-    guard rename(temporary, file) == 0 else { throw .system(operation: "rename", path: file, code: errno) }
-    try syncDirectory(directory)
-  }
-
   /// The last checkpoint of the database file at `path`. An old file is neither converted nor copied.
   static func checkpoint(of path: String) throws(RecoveryError) -> SnapshotHeader {
     var options = DatabaseOptions()
@@ -160,11 +130,6 @@ package final class DataDirectory: MemberDirectory {
     do { source = try openEntries(path, options) } catch { throw .database(error) }
     defer { source.close() }
     return source.header
-  }
-
-  package static func syncDirectory(_ path: String) throws(RecoveryError) {
-    guard let failure = FileCalls().syncDirectory(path) else { return }
-    throw .system(operation: failure.operation, path: path, code: failure.code)
   }
 }
 
@@ -187,15 +152,7 @@ extension DataDirectory {
   }
 
   static func holdsLog(_ path: String) -> Bool {
-    guard let directory = opendir(path) else { return false }
-    defer { closedir(directory) }
-    while let entry = readdir(directory) {
-      let isSegment = withUnsafeBytes(of: entry.pointee.d_name) { name in
-        name.prefix { $0 != 0 }.suffix(4).elementsEqual(".wal".utf8)
-      }
-      if isSegment { return true }
-    }
-    return false
+    (try? MemberFile.names(in: path))?.contains { $0.hasSuffix(".wal") } ?? false
   }
 
   /// Records that the database and the WAL exist on disk, and belong together. Neither is ever created again.

@@ -1,10 +1,8 @@
 // The history file, which holds a `HistoryRecord`. A missing or corrupt file means that the history is unknown.
-import Glibc
+import NeedletailSystem
 
 /// Needs no lock: startup uses it first, and then a single server thread.
 package struct HistoryFile: Sendable {
-  private static var bytesMax: Int { 1 << 20 }
-
   private let directory: String
 
   /// `path` is the data directory.
@@ -13,17 +11,11 @@ package struct HistoryFile: Sendable {
   init(memberDirectory: String) { directory = memberDirectory }
 
   package func load() -> HistoryRecord? {
-    let descriptor = open(directory + "/history", O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    defer { close(descriptor) }
-    var status = stat()
-    guard fstat(descriptor, &status) == 0, status.st_size <= Self.bytesMax else { return nil }
-    var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
-    return read(descriptor, &bytes, bytes.count) == bytes.count ? HistoryRecord(bytes: bytes) : nil
+    (try? MemberFile(directory + "/history").readAll(mebibytes: 1)).flatMap { HistoryRecord(bytes: $0) }
   }
 
   package func save(_ record: HistoryRecord) throws(RecoveryError) {
-    try DataDirectory.replace("history", in: directory, with: record.bytes)
+    try MemberFile.replace(directory + "/history", with: record.bytes)
   }
 }
 

@@ -7,6 +7,7 @@ import CNeedletail
 import Glibc
 import NeedletailMVCC
 import NeedletailWAL
+import NeedletailSystem
 
 package struct IdentityFile: Sendable {
   package struct Parts: OptionSet {
@@ -113,21 +114,11 @@ extension IdentityFile {
   /// Nil if the file does not exist.
   static func load(_ directory: String) throws(RecoveryError) -> IdentityFile? {
     let file = directory + "/identity"
-    let descriptor = open(file, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else {
-      if errno == ENOENT { return nil }
-      throw .system(operation: "open", path: file, code: errno)
-    }
-    defer { Glibc.close(descriptor) }
-    var bytes = [UInt8](repeating: 0, count: 65)
-    let count = read(descriptor, &bytes, bytes.count)
-    guard count >= 0 else { throw .system(operation: "read", path: file, code: errno) }
-    do throws(BadFile) { return try IdentityFile(Array(bytes.prefix(count))) } catch {
-      throw .badIdentity(path: file, why: error.why)
-    }
+    guard let bytes = try MemberFile.start(of: file, 65) else { return nil }
+    do throws(BadFile) { return try IdentityFile(bytes) } catch { throw .badIdentity(path: file, why: error.why) }
   }
 
   package func save(_ directory: String) throws(RecoveryError) {
-    try DataDirectory.replace("identity", in: directory, with: bytes)
+    try MemberFile.replace(directory + "/identity", with: bytes)
   }
 }

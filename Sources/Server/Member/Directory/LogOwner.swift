@@ -2,7 +2,7 @@
 //
 // A copy of that directory has the same link to the WAL and the same IDs, so nothing else distinguishes the two.
 import Glibc
-import NeedletailSnapshot
+import NeedletailSystem
 
 struct LogOwner {
   /// Both paths are resolved.
@@ -17,7 +17,8 @@ struct LogOwner {
     guard let directory = resolvedPath(path), let log = resolvedPath(log),
       log != resolvedPath(path + "/member").map({ $0 + "/wal" })
     else { return nil }
-    (self.directory, self.log, recorded) = (directory, log, try Self.read(log + "/owner"))
+    (self.directory, self.log) = (directory, log)
+    recorded = try MemberFile.start(of: log + "/owner", Int(PATH_MAX)).map { String(decoding: $0, as: UTF8.self) }
     guard let recorded, resolvedPath(recorded) != directory else { return }
     let link = resolvedPath(recorded + "/member/wal")
     let exists = link.map { $0 == log } ?? (errno != ENOENT && errno != ENOTDIR)
@@ -27,16 +28,6 @@ struct LogOwner {
   /// Call under the WAL's lock. A full disk leaves the record to a later start, so that the data stays readable.
   func record() throws(RecoveryError) {
     guard recorded != directory else { return }
-    do { try DataDirectory.replace("owner", in: log, with: Array(directory.utf8)) } catch .system(_, _, ENOSPC) {}
-  }
-
-  private static func read(_ file: String) throws(RecoveryError) -> String? {
-    let descriptor = open(file, O_RDONLY | O_CLOEXEC)
-    if descriptor < 0, errno == ENOENT { return nil }
-    defer { if descriptor >= 0 { close(descriptor) } }
-    var bytes = [UInt8](repeating: 0, count: Int(PATH_MAX))
-    let count = descriptor < 0 ? -1 : Glibc.read(descriptor, &bytes, bytes.count)
-    guard count >= 0 else { throw .system(operation: "read", path: file, code: errno) }
-    return String(decoding: bytes[..<count], as: UTF8.self)
+    do { try MemberFile.replace(log + "/owner", with: Array(directory.utf8)) } catch .system(_, _, ENOSPC) {}
   }
 }

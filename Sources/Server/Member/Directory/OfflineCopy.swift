@@ -1,6 +1,7 @@
 // Which acknowledged writes a copy of a stopped member's database may lack. The database ends at its last checkpoint.
 import NeedletailSnapshot
 import NeedletailWAL
+import NeedletailSystem
 
 package struct OfflineCopy {
   private let member: String
@@ -13,7 +14,7 @@ package struct OfflineCopy {
   }
 
   private init?(at database: String) {
-    let member = DataDirectory.parent(of: database)
+    let member = parentDirectory(of: database)
     guard let name = database.split(separator: "/").last, name == "db" || name == "db.damaged",
       let file = try? IdentityFile.load(member)
     else { return nil }

@@ -2,7 +2,7 @@
 //
 // The file only enables a check. If it is missing, corrupt or cannot be written, the origin is unknown, which no peer
 // rejects.
-import Glibc
+import NeedletailSystem
 
 extension DataDirectory {
   private static var originMagic: UInt64 { 0x314E_4749_524F_544E }
@@ -10,21 +10,11 @@ extension DataDirectory {
   private var originPath: String { path + "/member/origin" }
 
   package var origin: UInt64? {
-    let descriptor = open(originPath, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    defer { Glibc.close(descriptor) }
-    var words = [UInt64](repeating: 0, count: 3)
-    guard read(descriptor, &words, 24) == 24, words[0] == Self.originMagic.littleEndian, words[1] == ~words[2] else {
-      return nil
-    }
-    return UInt64(littleEndian: words[1])
+    let words = (try? MemberFile(originPath).read(24))?.words ?? []
+    return words.count == 3 && words[0] == Self.originMagic && words[1] == ~words[2] ? words[1] : nil
   }
 
-  /// The directory entry becomes durable with the identity file's next change.
   package func store(origin: UInt64) {
-    let descriptor = open(originPath, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { return }
-    defer { Glibc.close(descriptor) }
-    if write(descriptor, [Self.originMagic, origin, ~origin].map(\.littleEndian), 24) == 24 { fsync(descriptor) }
+    try? MemberFile.replace(originPath, with: [UInt8](words: [Self.originMagic, origin, ~origin]))
   }
 }

@@ -42,27 +42,16 @@ package struct ReplicaFiles: Sendable {
   }
 
   private func read(_ name: String) throws(RecoveryError) -> [UInt8]? {
-    let path = "\(member)/\(name)"
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else {
-      if errno == ENOENT { return nil }
-      throw .system(operation: "open", path: path, code: errno)
-    }
-    defer { close(descriptor) }
-    var bytes = [UInt8](repeating: 0, count: identity.count + 32)
-    let count = Glibc.read(descriptor, &bytes, bytes.count)
-    guard count >= 0 else { throw .system(operation: "read", path: path, code: errno) }
-    return Array(bytes.prefix(count))
+    try MemberFile.start(of: "\(member)/\(name)", identity.count + 32)
   }
 
   /// Nil removes the file.
   private func write(_ name: String, _ bytes: [UInt8]?) throws(RecoveryError) {
     guard try read(name) != bytes else { return }
-    if let bytes { return try DataDirectory.replace(name, in: member, with: bytes) }
-    guard unlink("\(member)/\(name)") == 0 else {
-      throw .system(operation: "remove", path: "\(member)/\(name)", code: errno)
-    }
-    try DataDirectory.syncDirectory(member)
+    let path = "\(member)/\(name)"
+    if let bytes { return try MemberFile.replace(path, with: bytes) }
+    guard unlink(path) == 0 else { throw .system(operation: "remove", path: path, code: errno) }
+    try MemberFile.syncName(of: path)
   }
 }
 

@@ -1,6 +1,7 @@
 // The files with which a peer's data replaces this member's database.
 import Glibc
 import NeedletailBackend
+import NeedletailSystem
 
 package struct SnapshotInstall: Sendable {
   private let member: String
@@ -27,10 +28,7 @@ package struct SnapshotInstall: Sendable {
       try Rescue.mark(database, file)
     }
     try moveDatabaseAside()
-    guard rename(incomingPath, databasePath) == 0 else {
-      throw .system(operation: "rename", path: incomingPath, code: errno)
-    }
-    try DataDirectory.syncDirectory(member)
+    try MemberFile.move(incomingPath, to: databasePath)
   }
 
   /// Runs before the database is opened.
@@ -40,9 +38,8 @@ package struct SnapshotInstall: Sendable {
 
   /// Keeps a corrupt database, because it may be the last copy of some data.
   package func moveDatabaseAside() throws(RecoveryError) {
-    guard rename(databasePath, damagedPath) == 0 || errno == ENOENT else {
-      throw .system(operation: "rename", path: databasePath, code: errno)
+    do { try MemberFile.move(databasePath, to: damagedPath) } catch .system(_, _, ENOENT) {
+      try MemberFile(member).sync()
     }
-    try DataDirectory.syncDirectory(member)
   }
 }

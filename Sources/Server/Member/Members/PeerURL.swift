@@ -1,4 +1,5 @@
 // Validates and compares peer URLs.
+import NeedletailSystem
 
 /// etcd's rule for peer URLs: http or https with a host, a port and no path, or unix or unixs with a socket path.
 package enum PeerURL {
@@ -30,12 +31,9 @@ package enum PeerURL {
   }
 
   private static func tcpParts(_ text: String) -> (scheme: String, host: String, port: UInt16)? {
-    guard let scheme = ["http://", "https://"].first(where: text.hasPrefix) else { return nil }
-    let address = text.dropFirst(scheme.count)
-    guard let colon = address.lastIndex(of: ":"), colon != address.startIndex, !address.contains("/"),
-      let port = UInt16(address[address.index(after: colon)...])
+    guard let scheme = ["http://", "https://"].first(where: text.hasPrefix),
+      let place = try? HostPort(text.dropFirst(scheme.count)), !place.host.isEmpty
     else { return nil }
-    let host = address[..<colon]
-    return (scheme, String(host.hasPrefix("[") && host.hasSuffix("]") ? host.dropFirst().dropLast() : host), port)
+    return (scheme, place.host, place.port)
   }
 }

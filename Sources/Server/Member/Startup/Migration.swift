@@ -5,6 +5,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
 import NeedletailWAL
+import NeedletailSystem
 
 extension DataDirectory {
   /// Runs before the database is opened for recovery. A killed start repeats it.
@@ -21,8 +22,7 @@ extension DataDirectory {
       unlink(prepared)
       return
     }
-    guard rename(prepared, databasePath) == 0 else { throw .system(operation: "rename", path: prepared, code: errno) }
-    try DataDirectory.syncDirectory(path + "/member")
+    try MemberFile.move(prepared, to: databasePath)
   }
 
   /// 0 if the database is missing or corrupt, and must therefore be replaced.

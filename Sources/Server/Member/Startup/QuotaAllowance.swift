@@ -7,6 +7,7 @@
 import Glibc
 import NeedletailBackend
 import NeedletailMVCC
+import NeedletailSystem
 
 package struct QuotaAllowance {
   private static var magic: UInt64 { 0x3157_4F4C_4C41_544E }
@@ -46,17 +47,13 @@ package struct QuotaAllowance {
   private func isNeeded(_ bytesInUse: UInt64) -> Bool { quotaBytes.map { bytesInUse > $0 / 2 } ?? false }
 
   private func load() -> (index: UInt64, before: UInt64, after: UInt64)? {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    defer { close(descriptor) }
-    var words = [UInt64](repeating: 0, count: 4)
-    guard read(descriptor, &words, 32) == 32, words[0] == Self.magic.littleEndian else { return nil }
-    return (UInt64(littleEndian: words[1]), UInt64(littleEndian: words[2]), UInt64(littleEndian: words[3]))
+    let words = (try? MemberFile(path).read(32))?.words ?? []
+    guard words.count == 4, words[0] == Self.magic else { return nil }
+    return (words[1], words[2], words[3])
   }
 
   private func save(index: UInt64, before: UInt64, after: UInt64) {
-    let bytes = [Self.magic, index, before, after].map(\.littleEndian).withUnsafeBytes { Array($0) }
-    try? DataDirectory.replace("allowance", in: directory.path + "/member", with: bytes)
+    try? MemberFile.replace(path, with: [UInt8](words: [Self.magic, index, before, after]))
   }
 
   private func remove() { unlink(path) }

@@ -4,6 +4,7 @@ import NeedletailBackend
 import NeedletailMVCC
 import NeedletailSnapshot
 import NeedletailWAL
+import NeedletailSystem
 
 package enum RecoveryError: Error, Equatable, Sendable {
   case database(DatabaseError)
@@ -73,7 +74,7 @@ extension RecoveryError: CustomStringConvertible {
       "the database is corrupt, or was modified by another program: \(what). \(RecoveryError.remedy)"
     case .store(let error): "store: \(error)"
     case .snapshot(let error): "snapshot: \(error)"
-    case .system(let operation, let path, let code): "\(operation) \(path): \(String(cString: strerror(code)))"
+    case .system(let operation, let path, let code): "\(operation) \(path): \(systemMessage(code))"
     case .directoryInUse(let path):
       "\(path) is in use by another needletail: stop it first, or choose another --data-dir"
     case .badIdentity(let path, let why): "\(path): \(why)"
@@ -163,3 +164,10 @@ extension WALError {
     }
   }
 }
+
+extension RecoveryError: SystemFailure {
+  package init(_ error: SystemError) { self = .system(operation: error.operation, path: error.path, code: error.code) }
+}
+
+/// A file of a data directory.
+package typealias MemberFile = File<RecoveryError>

@@ -11,11 +11,13 @@
 // All numbers are little-endian. The input is untrusted: any violation closes the connection.
 import CNeedletail
 import NeedletailRaft
+import NeedletailSystem
 
-package struct PeerError: Error, CustomStringConvertible {
+package struct PeerError: SystemFailure, CustomStringConvertible {
   package let description: String
 
   package init(_ description: String) { self.description = description }
+  package init(_ error: SystemError) { description = error.description }
 }
 
 package enum PeerFrame {

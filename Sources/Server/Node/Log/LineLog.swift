@@ -39,11 +39,8 @@ package struct LineLog: LogHandler {
       for (key, value) in all { line += ",\(key.jsonQuoted):\(LineLog.json(value))" }
       line += "}"
     }
-    line += "\n"
     // One write per output, so that lines from different threads do not interleave.
-    line.withUTF8 { text in
-      for output in outputs { _ = write(output, text.baseAddress, text.count) }
-    }
+    for output in outputs { try? File<SystemError>(output).write((line + "\n").utf8) }
   }
 
   private static func json(_ value: Logger.MetadataValue) -> String {
@@ -70,14 +67,6 @@ package struct LineLog: LogHandler {
   private static func time() -> String {
     var now = timespec()
     clock_gettime(CLOCK_REALTIME, &now)
-    var parts = tm()
-    gmtime_r(&now.tv_sec, &parts)
-    func padded(_ number: Int, _ width: Int) -> String {
-      let digits = String(number)
-      return String(repeating: "0", count: max(0, width - digits.count)) + digits
-    }
-    let date = "\(parts.tm_year + 1900)-\(padded(Int(parts.tm_mon) + 1, 2))-\(padded(Int(parts.tm_mday), 2))"
-    let clock = "\(padded(Int(parts.tm_hour), 2)):\(padded(Int(parts.tm_min), 2)):\(padded(Int(parts.tm_sec), 2))"
-    return "\(date)T\(clock).\(padded(now.tv_nsec / 1_000_000, 3))Z"
+    return "\(utcText(now.tv_sec)).\(zeroPadded(now.tv_nsec / 1_000_000, to: 3))Z"
   }
 }

@@ -1,5 +1,6 @@
 // Process metrics from the operating system.
 import Glibc
+import NeedletailSystem
 
 enum ProcessMetrics {
   static var residentBytes: UInt64 { memory(1) }
@@ -12,13 +13,7 @@ enum ProcessMetrics {
     return pages * UInt64(sysconf(Int32(_SC_PAGESIZE)))
   }
 
-  private static func text(_ path: String) -> String {
-    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { return "" }
-    defer { close(descriptor) }
-    var bytes = [UInt8](repeating: 0, count: 1024)
-    return String(decoding: bytes[..<max(0, read(descriptor, &bytes, bytes.count))], as: UTF8.self)
-  }
+  private static func text(_ path: String) -> String { shortText(at: path) ?? "" }
 
   /// The start in Unix time: the boot time plus field 22 of /proc/self/stat, which is in ticks since boot.
   static let startTime: Double = {
@@ -30,13 +25,9 @@ enum ProcessMetrics {
     return Double(now.tv_sec - sinceStart.tv_sec) + ticks / Double(sysconf(Int32(_SC_CLK_TCK)))
   }()
 
+  /// Without the one that lists them.
   static var descriptors: UInt64 {
-    guard let directory = opendir("/proc/self/fd") else { return 0 }
-    defer { closedir(directory) }
-    var names: UInt64 = 0
-    while readdir(directory) != nil { names += 1 }
-    // Exclude ".", ".." and the directory's own descriptor.
-    return names - min(names, 3)
+    UInt64(clamping: ((try? File<SystemError>.names(in: "/proc/self/fd").count) ?? 0) - 1)
   }
 
   static var cpuSeconds: Double {

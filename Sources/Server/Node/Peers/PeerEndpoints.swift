@@ -55,10 +55,5 @@ struct PeerEndpoints {
 
   private func list(_ texts: [String]) -> String { "[" + texts.map(quoted).joined(separator: ",") + "]" }
 
-  private func quoted(_ text: String) -> String {
-    var out = OutBuffer()
-    defer { out.free() }
-    JSONText.append(text, to: &out)
-    return String(decoding: out.bytes, as: UTF8.self)
-  }
+  private func quoted(_ text: String) -> String { String(building: { $0.appendJSONString(text) }) }
 }

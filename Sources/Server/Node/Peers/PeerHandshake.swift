@@ -51,7 +51,7 @@ struct PeerHandshake {
       var bytes = [UInt8](repeating: 0, count: 16 << 10)
       let count = nt_receive(descriptor, &bytes, bytes.count)
       if count == -Int(EAGAIN) { continue }
-      guard count > 0 else { throw TLSFailure(count == 0 ? "EOF" : String(cString: strerror(Int32(-count)))) }
+      guard count > 0 else { throw TLSFailure(count == 0 ? "EOF" : systemMessage(Int32(-count))) }
       return Array(bytes[..<count])
     }
   }

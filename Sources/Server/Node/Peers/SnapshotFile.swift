@@ -4,34 +4,23 @@ import NeedletailMVCC
 import NeedletailMember
 import NeedletailRaft
 import NeedletailSnapshot
+import NeedletailSystem
 
 final class SnapshotFile {
   /// The kernel would otherwise write a large download all at once, and the WAL's writes would wait behind it.
   private static let syncBytes = 4 << 20
 
-  private let descriptor: Int32
+  private let file: File<PeerError>
   private var unsyncedBytes = 0
 
-  init(_ path: String) throws(PeerError) {
-    descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw PeerError("\(path): \(String(cString: strerror(errno)))") }
-  }
-
-  deinit { if descriptor >= 0 { close(descriptor) } }
+  init(_ path: String) throws(PeerError) { file = try File(path, O_WRONLY | O_CREAT | O_TRUNC) }
 
   func write(_ chunk: SnapshotDownload.Chunk) throws(PeerError) {
-    var done = 0
-    while done < chunk.bytes.count {
-      let offset = off_t(clamping: chunk.offset + UInt64(done))
-      let count = chunk.bytes[done...].withUnsafeBytes { pwrite(descriptor, $0.baseAddress, $0.count, offset) }
-      if count < 0, errno == EINTR { continue }
-      guard count > 0 else { throw PeerError("write: \(String(cString: strerror(errno)))") }
-      done += count
-    }
-    unsyncedBytes += done
+    try file.write(chunk.bytes, at: Int(clamping: chunk.offset))
+    unsyncedBytes += chunk.bytes.count
     guard unsyncedBytes >= Self.syncBytes else { return }
     unsyncedBytes = 0
-    guard fdatasync(descriptor) == 0 else { throw PeerError("sync: \(String(cString: strerror(errno)))") }
+    try file.sync()
   }
 
   static func lastEntry(_ path: String) throws(PeerError) -> EntryID {

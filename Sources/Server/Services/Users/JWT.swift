@@ -24,11 +24,6 @@ package final class JWTKeys: @unchecked Sendable {
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512",
   ]
   private static let tokenMax = 8_192
-  private static let shapes = MessageTable(
-    """
-    Head: string alg 1
-    Claims: string username 1, uint64 revision 2
-    """)
 
   private let method: String
   private let kind: Kind
@@ -86,13 +81,13 @@ package final class JWTKeys: @unchecked Sendable {
   // MARK: Signing
 
   func token(_ name: String, revision: UInt64) throws(StatusError) -> String {
-    var text = OutBuffer()
-    defer { text.free() }
-    text.append("{\"exp\":\(wallSeconds() + ttl_s),\"revision\":\(revision),\"username\":")
-    JSONText.append(name, to: &text)
-    text.append("}")
+    let claims = Array(building: { text in
+      text.append("{\"exp\":\(wallSeconds() + ttl_s),\"revision\":\(revision),\"username\":")
+      text.appendJSONString(name)
+      text.append("}")
+    })
     let head = Array("{\"alg\":\"\(method)\",\"typ\":\"JWT\"}".utf8)
-    guard let token = signed(head: head, claims: Array(text.bytes)) else {
+    guard let token = signed(head: head, claims: claims) else {
       throw StatusError(.unknown, "auth: token signing attempted with verify-only key")
     }
     return String(decoding: token, as: UTF8.self)
@@ -126,13 +121,11 @@ package final class JWTKeys: @unchecked Sendable {
       let signature = JWTKeys.decoded(parts[2]),
       isValidSignature(signature, of: Array(token[..<(parts[2].startIndex - 1)]))
     else { return nil }
-    let fields = JWTKeys.fields(head, "Head") + JWTKeys.fields(body, "Claims").map { ($0.0 + 10, $0.1, $0.2) }
-    func text(_ number: Int) -> [UInt8]? { fields.last { $0.0 == number }?.2 }
-    func value(_ number: Int) -> UInt64? { fields.last { $0.0 == number }?.1 }
-    guard text(1) == Array(method.utf8), let name = text(11), let revision = value(12), revision > 0 else { return nil }
-    guard let left_s = JWTDates(body)?.secondsLeft(at: wallSeconds()) else { return nil }
+    guard JWTFields(head)?.algorithm == method, let claims = JWTFields(body), let name = claims.username,
+      let revision = claims.revision, revision > 0, let left_s = claims.secondsLeft(at: wallSeconds())
+    else { return nil }
     return TokenSession(
-      Caller(.jwt, name, revision: revision), until_ns: monotonicNanoseconds() + left_s * 1_000_000_000)
+      Caller(.jwt, Array(name.utf8), revision: revision), until_ns: monotonicNanoseconds() + left_s * 1_000_000_000)
   }
 
   private func isValidSignature(_ signature: [UInt8], of signed: [UInt8]) -> Bool {
@@ -144,54 +137,19 @@ package final class JWTKeys: @unchecked Sendable {
     return nt_verify(key, digest, kind == .pss ? 1 : 0, signed, signed.count, signature, signature.count) == 1
   }
 
-  /// Parses a JSON object as the message type `shape`. Returns each field's number, integer value and text.
-  private static func fields(_ json: [UInt8], _ shape: String) -> [(Int, UInt64, [UInt8])] {
-    guard let shape = shapes.message(shape) else { return [] }
-    var out = OutBuffer()
-    defer { out.free() }
-    let outcome = json.withUnsafeBytes { try? JSONToProto.convert($0, shape, shapes, into: &out) }
-    guard case .message(let end)? = outcome, end == json.count else { return [] }
-    var fields: [(Int, UInt64, [UInt8])] = []
-    var reader = ProtoReader(out.bytes)
-    while let tag = try? reader.nextTag() {
-      if tag.wireType == .bytes {
-        guard let text = try? reader.bytes(tag) else { return [] }
-        fields.append((tag.field, 0, Array(text)))
-      } else {
-        guard let value = try? reader.uint64(tag) else { return [] }
-        fields.append((tag.field, value, []))
-      }
-    }
-    return fields
-  }
-
   // MARK: base64url, without padding
 
-  private static let digits = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
-
   private static func encoded(_ bytes: [UInt8]) -> [UInt8] {
-    var text: [UInt8] = []
-    for start in stride(from: 0, to: bytes.count, by: 3) {
-      let part = bytes[start..<min(start + 3, bytes.count)]
-      let bits = part.reduce(0) { $0 << 8 | UInt32($1) } << UInt32(8 * (3 - part.count))
-      for i in 0...part.count { text.append(digits[Int(bits >> UInt32(18 - 6 * i) & 63)]) }
-    }
-    return text
+    replacing("+/", with: "-_", in: Base64.encode(bytes).utf8.prefix { $0 != UInt8(ascii: "=") })
   }
 
   /// Nil for any text that `encoded` cannot produce.
   private static func decoded(_ text: some Collection<UInt8>) -> [UInt8]? {
-    var (bytes, bits, count): ([UInt8], UInt32, Int) = ([], 0, 0)
-    for letter in text {
-      guard let value = digits.firstIndex(of: letter) else { return nil }
-      bits = bits << 6 | UInt32(value)
-      count += 6
-      if count >= 8 {
-        count -= 8
-        bytes.append(UInt8(truncatingIfNeeded: bits >> UInt32(count)))
-      }
-    }
-    guard count < 6, bits & (1 << UInt32(count) - 1) == 0 else { return nil }
-    return bytes
+    let bytes = Base64.decode(replacing("-_", with: "+/", in: text) + "===".utf8.prefix(-text.count & 3))
+    return bytes.map(encoded)?.elementsEqual(text) == true ? bytes : nil
+  }
+
+  private static func replacing(_ old: StaticString, with new: StaticString, in text: some Sequence<UInt8>) -> [UInt8] {
+    text.map { UnsafeRawBufferPointer(old).firstIndex(of: $0).map { new.utf8Start[$0] } ?? $0 }
   }
 }

@@ -33,15 +33,12 @@ enum Password {
   /// Validates a hash that the client computed and returns its stored form. A hash that no password can match would
   /// lock the user out.
   static func hash(fromBase64 text: String) throws(StatusError) -> String {
-    var decoded = OutBuffer()
-    defer { decoded.free() }
-    let isBase64 = Array(text.utf8).withUnsafeBytes { (try? Base64.decode($0, into: &decoded)) != nil }
-    guard isBase64, isBcrypt([UInt8](decoded.bytes)) else {
+    guard let decoded = Base64.decode(text.utf8), isBcrypt(decoded) else {
       throw StatusError(
         .invalidArgument,
         "needletail: invalid hashedPassword: expected the base64 encoding of a $2a$, $2b$ or $2y$ bcrypt hash")
     }
-    return String(decoding: decoded.bytes, as: UTF8.self)
+    return String(decoding: decoded, as: UTF8.self)
   }
 
   /// "$2a$", two digits of cost, "$", then 22 digits of salt and 31 of digest in bcrypt's own base64.

@@ -112,9 +112,12 @@ package struct OutBuffer {
     append(start, source.count)
   }
 
-  /// Copies the text's UTF-8 to the end.
-  package mutating func append(_ text: some StringProtocol) {
-    var text = String(text)
+  @inlinable @inline(__always)
+  package mutating func append(_ text: StaticString) { append(text.utf8Start, text.utf8CodeUnitCount) }
+
+  /// Copies the text's UTF-8 to the end. A literal takes the overload above, which builds no `String`.
+  @_disfavoredOverload package mutating func append(_ text: String) {
+    var text = text
     text.withUTF8 { append(UnsafeRawBufferPointer($0)) }
   }
 
@@ -220,4 +223,18 @@ package struct OutBuffer {
     }
     base = nowhere - end
   }
+}
+
+extension [UInt8] {
+  /// The bytes that `body` writes.
+  package init<E>(building body: (inout OutBuffer) throws(E) -> Void) throws(E) {
+    var out = OutBuffer()
+    defer { out.free() }
+    try body(&out)
+    self.init(out.bytes)
+  }
+}
+
+extension String {
+  package init(building body: (inout OutBuffer) -> Void) { self.init(decoding: [UInt8](building: body), as: UTF8.self) }
 }

@@ -15,7 +15,7 @@ package enum Processors {
 
   /// The number of threads that can run at once. A fractional quota is rounded up.
   package static var count: Int {
-    let quota = quota(of: ControlGroup.all(of: "cpu"), ControlGroup.text)
+    let quota = quota(of: ControlGroup.all(of: "cpu"), shortText)
     return max(1, min(allowed.count, quota.map { Int($0.rounded(.up)) } ?? .max))
   }
 

@@ -9,7 +9,7 @@ package struct ThreadError: Error, Equatable, Sendable, CustomStringConvertible 
   package let code: Int32
 
   package var description: String {
-    "cannot start the thread \(name): \(String(cString: strerror(code))); raise the limit of threads (ulimit -u, "
+    "cannot start the thread \(name): \(systemMessage(code)); raise the limit of threads (ulimit -u, "
       + "TasksMax=) or of memory"
   }
 }

@@ -52,7 +52,7 @@ package final class EtcdExport {
     } catch let error as SnapshotError {
       throw error
     } catch BoltError.io(let operation, let code) {
-      throw AtomicFile.error(operation, path, code)
+      throw SnapshotError(SystemError(operation, path, code: code))
     } catch MVCCError.corrupt(let what) {
       throw .library("the snapshot has invalid content: \(what)")
     } catch {
@@ -79,7 +79,7 @@ package final class EtcdExport {
     self.reader = reader
     self.output = output
     self.progress = progress
-    writer = BoltWriter(descriptor: output.descriptor)
+    writer = BoltWriter(descriptor: output.file.descriptor)
     compacted = reader.header.words[StoreWord.compactedRevision]
     summary.revision = reader.header.words[StoreWord.revision]
   }
@@ -96,7 +96,7 @@ package final class EtcdExport {
     // etcd's restore writes the membership.
     for name in ["alarm", "cluster", "members", "members_removed"] { try writer.begin(bucket: name) }
     try appendDigest(after: Int(try writer.finish()))
-    try output.sync()
+    try output.file.sync()
     guard progress(.hashing, SnapshotProgress(entries: 1, entriesInAll: 1, bytes: summary.size)) else {
       throw SnapshotError.cancelled
     }
@@ -108,7 +108,7 @@ package final class EtcdExport {
   private func readSnapshot() throws -> RowSorter {
     let check = try StoreValidator.entryCheck(reader.header)
     let trees = reader.header.trees.map(\.name)
-    let sorter = RowSorter(try RowFile(beside: output.destination))
+    let sorter = RowSorter(try RowFile(beside: output.file.path))
     try writer.begin(bucket: "lease")
     var failure: (any Error)?
     while try reader.next({ (tree, name, value) throws(SnapshotError) in
@@ -153,7 +153,7 @@ package final class EtcdExport {
     var done = SnapshotProgress(entriesInAll: sorter.count)
     let rows = try sorter.sorted()
     while let (name, value) = try rows.next() {
-      let row = try name.withUnsafeBytes { try EtcdRevision($0, output.destination) }
+      let row = try name.withUnsafeBytes { try EtcdRevision($0, output.file.path) }
       guard last < (row.main, row.sub) else {
         throw MVCCError.corrupt("two changes have revision \(row.main).\(row.sub)")
       }
@@ -178,11 +178,11 @@ package final class EtcdExport {
     for offset in stride(from: 0, to: size, by: EtcdExport.stepSize) {
       buffer.removeLast(max(0, buffer.count - (size - offset)))
       try output.read(into: &buffer, at: offset)
-      try buffer.withUnsafeBytes { bytes in Result { () throws(SnapshotError) in try digest.update(bytes) } }.get()
+      try digest.update(buffer)
       unreportedBytes += buffer.count
       try report(.hashing, SnapshotProgress(entries: UInt64(offset), entriesInAll: UInt64(size), bytes: UInt64(offset)))
     }
-    try output.write(try digest.value(), at: size)
+    try output.file.write(try digest.value(), at: size)
     summary.size = UInt64(size + Digest.size)
   }
 

@@ -57,7 +57,7 @@ final class EtcdImport {
     }
     do {
       try database.checkpoint()
-      try AtomicFile.syncFile(path)
+      try File<SnapshotError>(path).sync()
     } catch { throw EtcdImport.error(error) }
   }
 

@@ -5,7 +5,7 @@ import NeedletailTransport
 
 extension HTTPFrontend {
   func isV2(_ calls: inout Calls, _ head: HTTPRequestHeader) -> Bool {
-    head.path.starts(with: "/v2/".utf8) && calls.server.v2 != nil
+    head.path.hasPrefix("/v2/") && calls.server.v2 != nil
   }
 
   mutating func beginV2(
@@ -208,17 +208,14 @@ extension HTTPFrontend {
     guard let head = V2ResponseHeader(bytes) else { return connection.pointee.breakOff() }
     let isSuccess = head.status < 300
     if let kind = exchange.kind { calls.server.v2?.figures.count(kind, isSuccess: isSuccess) }
-    var text = Array(bytes[V2ResponseHeader.size...])
-    // Keep only the first member of {"action":"set","node":…}.
-    if exchange.isSilent, isSuccess, exchange.kind != .delete, exchange.kind != .compareAndDelete,
-      let comma = text.firstIndex(of: UInt8(ascii: ","))
-    {
-      text = Array(text[..<comma]) + "}\n".utf8
-    }
+    let (text, options) = (bytes.after(V2ResponseHeader.size), exchange.responseOptions)
     let fields = fields(&calls, index: head.index, term: exchange.term, isSuccess: isSuccess)
-    text.withUnsafeBytes {
-      respond(connection, exchange.responseOptions, Int(head.status), $0, type: HTTPFrontend.json, fields: fields)
-    }
+    guard exchange.isSilent, isSuccess, exchange.kind != .delete, exchange.kind != .compareAndDelete,
+      let comma = text.find(",")
+    else { return respond(connection, options, Int(head.status), text, type: HTTPFrontend.json, fields: fields) }
+    // Keep only the first member of {"action":"set","node":…}.
+    let action = String(decoding: text[..<comma], as: UTF8.self) + "}\n"
+    respond(connection, options, Int(head.status), action, type: HTTPFrontend.json, fields: fields)
   }
 
   private func fields(_ calls: inout Calls, index: UInt64, term: UInt64? = nil, isSuccess: Bool) -> String {

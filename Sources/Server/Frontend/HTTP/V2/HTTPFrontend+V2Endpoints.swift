@@ -58,13 +58,7 @@ extension HTTPFrontend {
 
   /// The texts as JSON strings, separated by commas.
   func quoted(_ texts: [String]) -> String {
-    var out = OutBuffer()
-    defer { out.free() }
-    for (index, text) in texts.enumerated() {
-      if index > 0 { out.append(",") }
-      JSONText.append(text, to: &out)
-    }
-    return String(decoding: out.bytes, as: UTF8.self)
+    texts.map { text in String(building: { $0.appendJSONString(text) }) }.joined(separator: ",")
   }
 
   mutating func end(

@@ -42,12 +42,12 @@ struct V2Form {
         at += 1
         continue
       }
-      guard at + 2 < text.count, let high = JSONText.hexValue(text[at + 1]), let low = JSONText.hexValue(text[at + 2])
+      guard at + 2 < text.count, let high = Hex.value(text[at + 1]), let low = Hex.value(text[at + 2])
       else {
         wrong = text[at..<min(at + 3, text.count)]
         return nil
       }
-      found.append(UInt8(high << 4 | low))
+      found.append(high << 4 | low)
       at += 3
     }
     return found

@@ -64,19 +64,6 @@ static inline int nt_listen_unix(const char *_Nonnull path, int backlog) {
   return nt_listen((struct sockaddr *)&address, sizeof address, backlog);
 }
 
-/// A non-blocking connection to a unix socket, or -errno. Such a connection is complete at once; a full backlog is EAGAIN.
-static inline int nt_connect_unix(const char *_Nonnull path) {
-  struct sockaddr_un address;
-  int rc = nt_unix_address(&address, path);
-  if (rc < 0) return rc;
-  int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return -errno;
-  if (connect(fd, (struct sockaddr *)&address, sizeof address) == 0) return fd;
-  rc = -errno;
-  close(fd);
-  return rc;
-}
-
 static inline int nt_is_unix_socket(int fd) {
   struct sockaddr_storage address;
   socklen_t length = sizeof address;

@@ -1,4 +1,4 @@
-// DNS queries that getaddrinfo does not offer.
+// DNS queries for other records than addresses.
 #pragma once
 #include <arpa/inet.h>
 #include <arpa/nameser.h>
