@@ -139,7 +139,7 @@ import Testing
     #expect(throws: HistoryError.self) { try HistoryChecker.check(binary) }
     #expect(throws: HistoryError.self) { try HistoryFile.read("/nonexistent/file") }
     #expect(throws: HistoryError.self) { try HistoryFile.read("/") }
-    #expect(throws: HistoryError("larger than 256 MiB")) { try HistoryFile.read("/dev/zero") }
+    #expect(throws: HistoryError("the file is larger than 256 MiB")) { try HistoryFile.read("/dev/zero") }
   }
 
   // MARK: Corruption

@@ -99,14 +99,14 @@ def test_records_within_the_limit_are_measured(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("start", [b"[", b"\xef\xbb\xbf\n [", b'{"key": "k", "value": ""}\n' * 200 + b"["], ids=["first", "indented", "later"])
-def test_array_is_rejected_at_its_first_byte(bench: Bench, start: bytes) -> None:
+def test_array_is_rejected_before_its_end(bench: Bench, start: bytes) -> None:
     with started(bench, f"{ENGINE} --data-file -") as process:
         assert process.stdin and process.stderr
         # The pipe stays open.
-        process.stdin.write(start)
+        process.stdin.write(start + b'{"key": "k", "value": ""},' * 200)
         process.stdin.flush()
         assert process.wait(120) == 1
-        assert b"not an array: convert it" in process.stderr.read()
+        assert b"convert an array with" in process.stderr.read()
 
 
 def test_value_of_a_snapshot_exceeds_the_limit(bench: Bench, launcher: Launcher, tmp_path: Path) -> None:

@@ -73,7 +73,7 @@ def test_engines_replay_requests(bench: Bench, readers: str) -> None:
 
 
 @pytest.mark.parametrize(("flags", "message"), [
-    ("--requests absent", "cannot read the requests file"),
+    ("--requests absent", "the requests file absent: cannot open"),
     ("--requests log --tests miss", "the keys of the test get"),
     ("--requests - --data-file -", "a pipe can be read only once"),
     ("--data-file - --n 1,2", "a pipe can be read only once"),

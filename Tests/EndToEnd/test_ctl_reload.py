@@ -84,7 +84,8 @@ def test_reload_writes_only_the_differences(store: Store) -> None:
 def test_bad_input_changes_nothing(store: Store) -> None:
     store.replace("b/", numbered("b/", 4))
     good = lines(numbered("b/", 200, b"new"))
-    assert "line 200: unterminated string" in store.rejection("b/", good[:-4])
+    cut = store.rejection("b/", good[:-4])
+    assert "line 200: expected {" in cut and "the line ends within the object" in cut
     assert 'line 201: key "b0" does not begin with the prefix "b/"' in store.rejection("b/", good + lines([(b"b0", b"")]))
     assert "line 1: the key is empty" in store.rejection("", lines([(b"", b"")]))
     for size in (21_000, 700_000):

@@ -401,7 +401,7 @@ private final class Counter: @unchecked Sendable {
     // All lines before a malformed line are stored.
     let broken = try run(server, "load", "-", input: (lines[..<40] + ["{oops"] + lines[40...]).joined(separator: "\n"))
     #expect(broken.status == 1 && broken.output == "loaded 40\n" && server.contents.count == 40)
-    #expect(broken.errors.contains("standard input, line 41: expected a string at byte 2"))
+    #expect(broken.errors.contains(#"standard input, line 41: expected {"key": "…", "value": "…"}: invalid"#))
     #expect(broken.errors.contains("resume with --skip 40"))
     // Resumes where the load stopped.
     let rest = try run(server, "load", "-", "--skip", "40", input: lines.joined(separator: "\n"))
