@@ -483,6 +483,15 @@ private final class Counter: @unchecked Sendable {
     #expect(server.received.isEmpty)
   }
 
+  @Test func snapshotSaveToAMissingDirectoryStartsNoSnapshot() throws {
+    let server = try FakeServer()
+    defer { server.stop() }
+    let folder = try TemporaryDirectory()
+    let rejected = try run(server, "snapshot", "save", folder.path + "/absent/backup")
+    #expect(rejected.status != 0 && rejected.errors.contains("absent/backup.part: No such file or directory"))
+    #expect(server.received.isEmpty)
+  }
+
   @Test(arguments: ["", ".part"]) func snapshotSaveRefusesToOverwriteADatabase(suffix: String) throws {
     let server = try FakeServer()
     defer { server.stop() }

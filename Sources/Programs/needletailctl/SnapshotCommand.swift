@@ -58,6 +58,9 @@ enum SnapshotCommand {
         guard case .exists(let name) = error, AtomicFile.isSpecial(name) else { throw .unsaved(error) }
         throw .arguments(AtomicFile.message(for: error))
       }
+      guard access(parentDirectory(of: path), W_OK) == 0 else {
+        throw .unsaved(.io(operation: "create", path: path + ".part", errno: errno))
+      }
     }
     let client = options.makeClient()
     if !line.isOn(.allowIncomplete) { try confirmCurrent(client) }

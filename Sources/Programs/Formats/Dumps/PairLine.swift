@@ -37,9 +37,9 @@ package struct PairLineReader: ~Copyable {
         member = name.start
         try name.withContent { (text) throws(JSONError) in
           if text.equals("key") || text.equals("key64") {
-            try Self.decode(value, isBase64: text.count == 5, seen: &hasKey, into: &keyBytes)
+            try Self.decode(value, as: "key", isBase64: text.count == 5, seen: &hasKey, into: &keyBytes)
           } else if text.equals("value") || text.equals("value64") {
-            try Self.decode(value, isBase64: text.count == 7, seen: &hasValue, into: &valueBytes)
+            try Self.decode(value, as: "value", isBase64: text.count == 7, seen: &hasValue, into: &valueBytes)
           } else if !ignoresUnknown {
             throw JSONError("unknown member \"\(name.string.prefix(64).description.escapingControls)\"")
           }
@@ -55,14 +55,16 @@ package struct PairLineReader: ~Copyable {
     }
   }
 
-  private static func decode(_ value: JSONValue, isBase64: Bool, seen: inout Bool, into out: inout OutBuffer)
+  private static func decode(
+    _ value: JSONValue, as role: StaticString, isBase64: Bool, seen: inout Bool, into out: inout OutBuffer
+  )
     throws(JSONError)
   {
-    guard !exchange(&seen, with: true) else { throw JSONError("the key or the value is repeated") }
-    guard value.kind == .string else { throw JSONError("the member is not a string") }
+    guard !exchange(&seen, with: true) else { throw JSONError("the \(role) is repeated") }
+    guard value.kind == .string else { throw JSONError("the \(role) is not a string") }
     out.removeAll()
     guard isBase64 ? (try? value.appendBase64(to: &out)) != nil : value.appendContent(to: &out) else {
-      throw JSONError(isBase64 ? "the member is not base64" : "the member has an unpaired surrogate")
+      throw JSONError("the \(role) " + (isBase64 ? "is not base64" : "has an unpaired surrogate"))
     }
   }
 

@@ -90,19 +90,19 @@ package final class RecordReader {
     guard let start = try start() else { return false }
     // Other input, such as an array or a binary file, is often one long line.
     if !isSkipping, let first = start.first(where: { !Self.isBlank($0) }), first != UInt8(ascii: "{") {
-      let advice = first == UInt8(ascii: "[") ? "convert an array with `jq -c '.[]'`" : nil
-      throw unexpected(at: line + 1, advice)
+      let advice = first == UInt8(ascii: "[") ? ": convert an array with `jq -c '.[]'`" : ""
+      let others = hasEntry ? "" : " or the VERSION=3 of mdb_dump, as uncompressed UTF-8 text"
+      throw DumpError(line: line + 1, Self.expected + others + advice)
     }
     guard let text = try lines.next(max: lineMax), !isSkipping else { return true }
-    do { try pair.read(UnsafeRawBufferPointer(text)) } catch { throw unexpected(at: line, error.description) }
+    do { try pair.read(UnsafeRawBufferPointer(text)) } catch {
+      throw DumpError(line: line, "\(Self.expected): \(error)")
+    }
     guard !pair.key.isEmpty else { throw DumpError(line: line, "the key is empty") }
     return true
   }
 
-  private func unexpected(at line: Int, _ detail: String?) -> DumpError {
-    let others = hasEntry ? "" : " or the VERSION=3 of mdb_dump, as uncompressed UTF-8 text"
-    return DumpError(line: line, #"expected {"key": "…", "value": "…"}"# + others + (detail.map { ": " + $0 } ?? ""))
-  }
+  private static let expected = #"expected {"key": "…", "value": "…"}"#
 
   private static func isBlank(_ byte: UInt8) -> Bool { 1...32 ~= byte }
 }
