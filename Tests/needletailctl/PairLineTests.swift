@@ -67,7 +67,7 @@ private func write(_ key: [UInt8], _ value: [UInt8]) -> [UInt8] {
   }
 
   @Test func aJSONLineParseErrorNamesTheColumn() {
-    #expect(throws: PairLineError(why: "the member is not a string", column: 12)) {
+    #expect(throws: PairLineError(why: "the value is not a string", column: 12)) {
       try read(#"{"key":"a","value": 1}"#)
     }
     #expect(throws: PairLineError(why: "unknown member \"x\"", column: 2)) { try read(#"{"x":"a"}"#) }
