@@ -78,10 +78,17 @@ private func parse(_ text: [UInt8], _ chunkSize: Int) -> Result<[DumpSection], D
 private func importing(_ sections: [DumpSection], into before: Contents) -> Contents? {
   let names = sections.compactMap(\.name)
   let hasUnnamed = names.count < sections.count
-  guard !sections.isEmpty, !(hasUnnamed && names.contains(unnamed)) else { return nil }
+  guard !sections.isEmpty else { return nil }
   var contents = before
+  // Only a new file keeps a database `default` apart from the unnamed one, and only if that comes first.
+  let separatesDefault = hasUnnamed && names.contains(unnamed)
+  if separatesDefault {
+    guard before.isEmpty, sections.first(where: { $0.name ?? unnamed == unnamed })?.name == nil else { return nil }
+    contents[Array(DumpFormat.separateDefaultMark.utf8)] = [:]
+  }
   for section in sections {
-    let name = section.name ?? unnamed
+    let isSeparate = separatesDefault && section.name == unnamed
+    let name = isSeparate ? Array(DumpFormat.separateDefault.utf8) : section.name ?? unnamed
     let kind = section.kind
     let trees = DatabaseKind.allCases.map { name + Array($0.tree(for: "").utf8) }
     let tree = name + Array(kind.tree(for: "").utf8)
