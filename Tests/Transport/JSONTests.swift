@@ -164,7 +164,8 @@ private func json(_ wire: [UInt8], _ message: String) -> String? {
     for name in ["TxnResponse", "WatchResponse", "StatusResponse", "MemberAddResponse", "Compare"] {
       for _ in 0..<50 {
         let (ordered, shuffled) = message(try #require(MessageTable.services.message(name)), depth: 0)
-        #expect(try json(shuffled, name) == #require(json(ordered, name)))
+        let expected = try #require(json(ordered, name))
+        #expect(json(shuffled, name) == expected)
       }
     }
     // Each level has its fields in reverse, so starting a message again would never end.
