@@ -1,5 +1,6 @@
-"""The build embeds its commit, and installed binaries report it and keep their symbols."""
+"""The build embeds its commit, installed binaries report it and keep their symbols, and packages carry their licences."""
 
+import gzip
 import json
 import re
 import subprocess
@@ -77,6 +78,23 @@ def test_installed_binaries(tools: Path, tmp_path: Path) -> None:
     assert_only_debug_information_is_stripped(tmp_path / "usr/bin")
 
 
+def licensed_libraries(root: Path) -> set[str]:
+    licenses = root / "usr/share/doc/needletail/licenses"
+    assert "The SwiftLog Project" in (licenses / "swift-log/NOTICE.txt").read_text()
+    return {file.parent.name for file in licenses.glob("*/LICENSE*")}
+
+
+def test_documents_of_the_debian_package(tools: Path, tmp_path: Path) -> None:
+    package = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", ROOT / "packaging/deb", tools, tmp_path, "1.2.3").strip()
+    output("dpkg-deb", "--extract", package, tmp_path)
+    doc = tmp_path / "usr/share/doc/needletail"
+    assert output("dpkg-parsechangelog", "--file", doc / "changelog.gz", "--show-field", "Version") == "1.2.3\n"
+    assert gzip.decompress((doc / "NEWS.gz").read_bytes()) == (ROOT / "CHANGELOG.md").read_bytes()
+    pins = json.loads((ROOT / "Package.resolved").read_text())["pins"]
+    assert licensed_libraries(tmp_path) == {"swift", "icu"} | {pin["identity"] for pin in pins}
+
+
 def test_binaries_of_the_image(tools: Path, tmp_path: Path) -> None:
     output(ROOT / "packaging/rootfs", tools, tmp_path / "root")
     assert_only_debug_information_is_stripped(tmp_path / "root/usr/local/bin")
+    assert licensed_libraries(tmp_path / "root") == {"swift", "swift-log"}

@@ -163,6 +163,9 @@ def test_packaging_warns_once_if_the_binaries_need_swift(tmp_path, script, needs
     run("gcc", "main.c", "-o", "needletail", *runtime)
     for name in ("needletailctl", "needletail-bench"):
         shutil.copy(tmp_path / "needletail", tmp_path / name)
+    for name in ("needletail", "needletailctl", "needletail-bench"):
+        (tmp_path / f"{name}.product").mkdir()
+        (tmp_path / f"{name}.product/Objects.LinkFileList").touch()
     done = run(ROOT / "packaging" / script, tmp_path, tmp_path / "out", *(["1.0"] if script == "deb" else []))
     assert done.stderr.count("warning") == done.stderr.count("`make static`") == needs_swift
     assert "warning" not in done.stdout
