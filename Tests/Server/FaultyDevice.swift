@@ -75,8 +75,10 @@ final class FaultyDevice: LogDevice, @unchecked Sendable {
     try base.beginWrite(file, bytes, at: offset, slot: slot)
   }
   func takeCompletion(wait: Bool) throws(WALError) -> WriteCompletion? {
-    if fault.current == .silent, !wait { return nil }
-    while fault.current == .silent { usleep(1_000) }
+    while fault.current == .silent {
+      guard wait else { return nil }
+      usleep(1_000)
+    }
     return try base.takeCompletion(wait: wait)
   }
   func shutdown() { base.shutdown() }

@@ -1,11 +1,11 @@
 // A cluster in this process. Each member has its own threads and sockets.
 import CNeedletail
-import Glibc
 import NeedletailClient
 import NeedletailMember
 import NeedletailServer
 import NeedletailSystem
 import NeedletailTransport
+import TestSupport
 
 final class RunningCluster {
   let servers: [RunningServer]
@@ -40,12 +40,14 @@ final class RunningCluster {
 
   /// Waits until all members agree on the leader, and returns its index.
   func leader() -> Int {
-    while true {
+    var found: Int?
+    _ = eventually(seconds: 60) {
       let leaders = Set(servers.map { $0.node.status.leader.load(ordering: .relaxed) })
-      let found = servers.firstIndex { leaders == [$0.node.directory.identity.memberID] }
-      if let found { return found }
-      usleep(1_000)
+      found = servers.firstIndex { leaders == [$0.node.directory.identity.memberID] }
+      return found != nil
     }
+    guard let found else { preconditionFailure("the members do not agree on a leader") }
+    return found
   }
 
   func followers() -> [Int] {
