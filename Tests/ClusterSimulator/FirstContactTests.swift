@@ -38,7 +38,7 @@ private final class InitialMember {
 
   deinit { machine.process?.close() }
 
-  private var now: Instant { Instant(monotonic_ns: now_ns, boot_ns: now_ns, wall_s: 0) }
+  private var now: Instant { Instant(monotonic_ns: now_ns, boot_ns: now_ns, lease_ns: now_ns, wall_s: 0) }
 
   var messages: [Message] { sent.compactMap { if case .raft(let message) = $0 { message } else { nil } } }
 

@@ -143,6 +143,21 @@ struct HolderTests {
     #expect(holders.holderCount == 2)
   }
 
+  @Test(
+    arguments: seeds(1),
+    [(25, ""), (60, "its round trip is longer"), (260, "too few voters")] as [(Int64, String)])
+  func theLeaderLogsWhyALeaseIsMissing(seed: UInt64, _ setup: (latency_ms: Int64, reason: String)) throws {
+    let holders = try Holders(seed)
+    holders.cluster.network.latency_ns = setup.latency_ms * 1_000_000
+    for _ in 0..<16 {
+      holders.cluster.read(at: holders.members[1])
+      try holders.cluster.advance(milliseconds: 500)
+    }
+    let messages = holders.members[0].missingLeaseMessages
+    #expect(messages.isEmpty == setup.reason.isEmpty && messages.allSatisfy { $0.contains(setup.reason) })
+    #expect(holders.members[1].missingLeaseMessages.isEmpty)
+  }
+
   @Test(arguments: seeds(1)) func withLeaderNoFollowerGetsALease(seed: UInt64) throws {
     let holders = try Holders(seed, .leader)
     #expect(try holders.holderCount == 0 && holders.get_ms(at: holders.members[1]) >= 50)

@@ -40,8 +40,6 @@ package struct RaftOptions {
   package var minimizesReadRounds = false
   /// A probe that is repeated carries no entries. On a slow link, each heartbeat would queue another copy of them.
   package var repeatsProbesEmpty = false
-  /// A leader warns when a failed transfer leaves it without a lease.
-  package var warnsOfVoidLease = false
   /// Followers drop proposals instead of forwarding them to the leader.
   package var disableProposalForwarding = false
   /// Configuration changes are not validated against the current configuration when they are proposed.

@@ -9,6 +9,8 @@ package struct ReadStanding {
   package let permitsLease: Bool
   /// A leadership transfer has been requested. It waits until there is no commit limit.
   package internal(set) var isTransferring = false
+  /// A transfer has begun in this term, so the leader has no lease for the rest of it.
+  package internal(set) var isLeaseVoid = false
 }
 
 /// The last entries that a leader knows to be durable.
@@ -32,7 +34,8 @@ extension Raft {
   package mutating func readStanding() -> ReadStanding {
     ReadStanding(
       voters: tracker.config.voters, hasCommittedInTerm: hasCommittedInTerm, permitsLease: permitsLease,
-      isTransferring: nextTransferee != Node.none || (transferee != Node.none && !mutant(.transferWithoutRecall)))
+      isTransferring: nextTransferee != Node.none || (transferee != Node.none && !mutant(.transferWithoutRecall)),
+      isLeaseVoid: isLeaseVoid)
   }
 
   /// Whether a membership change must wait for `limitCommits(to: nil)`.

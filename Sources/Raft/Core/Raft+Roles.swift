@@ -109,7 +109,7 @@ extension Raft {
         }
       }
       // Abort a transfer that has taken an election timeout, and accept proposals again.
-      if role == .leader, transferee != Node.none { abandonTransfer() }
+      if role == .leader, transferee != Node.none { transferee = Node.none }
     }
     if role != .leader { return }
     if heartbeatElapsed >= options.heartbeatTicks {
@@ -122,13 +122,5 @@ extension Raft {
 
   private mutating func attempt(_ what: String, _ body: (inout Raft) throws(RaftError) -> Void) {
     do { try body(&self) } catch { debug("error occurred during \(what): \(error)") }
-  }
-
-  private mutating func abandonTransfer() {
-    transferee = Node.none
-    guard isLeaseVoid, options.warnsOfVoidLease else { return }
-    warn(
-      "a leadership transfer has failed, so this leader has no read lease until the next election: run move-leader again"
-    )
   }
 }

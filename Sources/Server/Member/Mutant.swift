@@ -37,6 +37,8 @@ enum Mutant: String, CaseIterable, Sendable {
   case learnersPromise
   case replyOfOtherTerm
   case clockStopsInPause
+  case clockIsAdjustable
+  case noSlewMargin
   case grantOutlivesLease
   case grantsToDeafHolder
   case grantFromArrival

@@ -426,7 +426,6 @@ extension RaftNode {
     raft.stepDownOnRemoval = true
     raft.minimizesReadRounds = true
     raft.repeatsProbesEmpty = true
-    raft.warnsOfVoidLease = options.readLeases != .none
     raft.applyingSizeMax = 64 << 20
     raft.messageSizeMax = options.messageBytesMax
     raft.inflightMessagesMax = options.messagesInFlightMax

@@ -23,6 +23,7 @@ final class ConsensusThread: NodeDriver, @unchecked Sendable {
   private let onRemoval: @Sendable (String) -> Void
   private let hasResigned = Atomic(false)
   @exclusivity(unchecked) private var hasExited = false
+  @exclusivity(unchecked) private var clock: LeaseClock
   private var thread: Thread?
 
   /// `signal` is the eventfd with which the inbox wakes this thread.
@@ -33,9 +34,11 @@ final class ConsensusThread: NodeDriver, @unchecked Sendable {
     (self.context, self.apply, self.server) = (context, apply, server)
     (reactors, election_ns, onRemoval) = (options.reactors, options.consensus.election_ns, options.isExpelled)
     poller = try Poller(signals: [signal.descriptor, recovered.opened.log.completionDescriptor])
+    var clock = LeaseClock()
     runner = try MemberRunner(
       recovered, options.consensus, context.inbox, context.quota, sink: context.sink,
-      incarnation: .random(in: 1 ... .max), seed: .random(in: 0 ... .max), now: Self.now())
+      incarnation: .random(in: 1 ... .max), seed: .random(in: 0 ... .max), now: Self.now(&clock))
+    self.clock = clock
     network = PeerNetwork(options.peerListeners, options.peerSecurity, poller, context)
     files = FileWriterThread(directory, context.inbox)
   }
@@ -63,15 +66,15 @@ final class ConsensusThread: NodeDriver, @unchecked Sendable {
     context.inbox.rejectRest(context.sink, context.quota)
   }
 
-  private static func now() -> Instant {
-    Instant(monotonic_ns: monotonicNanoseconds(), boot_ns: bootNanoseconds(), wall_s: wallSeconds())
+  private static func now(_ clock: inout LeaseClock) -> Instant {
+    clock.read(monotonic: monotonicNanoseconds, boot: bootNanoseconds, raw: rawNanoseconds, wall_s: wallSeconds())
   }
 
   private func run() {
     var due_ns: UInt64? = 0
     while !hasExited {
       let ready = poller.wait(atMost_ms: network.hasEvents ? 0 : Poller.timeout_ms(until: due_ns))
-      runner.turn(network.receive(ready), clock: Self.now)
+      runner.turn(network.receive(ready)) { Self.now(&clock) }
       runner.performEffects(on: self)
       network.flush()
       due_ns = runner.finishTurn()

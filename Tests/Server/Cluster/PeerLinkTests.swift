@@ -33,6 +33,23 @@ struct PeerLinkTests {
     }
   }
 
+  /// The milliseconds at which a ping follows the requests. Their results come at 250 ms.
+  private func followUps(requests: [UInt64], roundTrip_ms: UInt64) -> [UInt64] {
+    var session = PeerSession(ConnectionID(1), line: PeerLine(peer: 2, channel: .data), now_ns: 0)
+    _ = session.takePong(1, now_ns: 1 + roundTrip_ms * 1_000_000)
+    return (0..<1_000).filter { ms in
+      if requests.contains(ms) { session.sentRequest(ConsensusOptions(), now_ns: ms * 1_000_000) }
+      return session.takeFollowUp(ConsensusOptions(), isWaiting: ms < 250, now_ns: ms * 1_000_000)
+    }
+  }
+
+  @Test func pingsFollowARequestUntilItsResultComes() {
+    #expect(followUps(requests: [0], roundTrip_ms: 15) == [30, 130, 230])
+    #expect(followUps(requests: [0], roundTrip_ms: 0) == [10, 110, 210])
+    #expect(followUps(requests: [0], roundTrip_ms: 80) == [100, 200])
+    #expect(followUps(requests: Array(stride(from: 0, to: 250, by: 20)), roundTrip_ms: 15) == [])
+  }
+
   @Test func aPeerConnectionClosesAfterFiveSecondsOfSilence() {
     #expect(closingSecond(heardUntil: 0) == 6)
     #expect(closingSecond(heardUntil: 60) == 65)

@@ -7,7 +7,7 @@ import Testing
 
 private func ns(_ ms: UInt64) -> UInt64 { ms * 1_000_000 }
 
-private func at(_ ms: UInt64) -> Instant { Instant(monotonic_ns: ns(ms), boot_ns: ns(ms), wall_s: 0) }
+private func at(_ ms: UInt64) -> Instant { Instant(monotonic_ns: ns(ms), boot_ns: ns(ms), lease_ns: ns(ms), wall_s: 0) }
 
 private struct Grantor {
   private static let leading = Standing(
@@ -21,7 +21,15 @@ private struct Grantor {
     reply(to: offer(at: 0, floor: 9), at: 10)
   }
 
-  mutating func pass(to ms: UInt64) { grants.follow(Self.leading, now_ns: ns(ms)) }
+  mutating func pass(to ms: UInt64, afterPause: Bool = false) {
+    grants.follow(Self.leading, hasMissedTick: afterPause, now_ns: ns(ms))
+  }
+
+  /// A quorum has stored the entry, and all earlier ones are committed.
+  mutating func store(_ index: UInt64, at ms: UInt64) {
+    var effects = Effects()
+    grants.measure(quorum: index, committed: index - 1, now_ns: ns(ms), &effects)
+  }
 
   /// A grant ends 450 ms later.
   mutating func offer(at ms: UInt64, floor: UInt64 = 9, recalls: Bool = false) -> LeaseOffer {
@@ -102,11 +110,12 @@ private struct Grantor {
     #expect(next.grant == nil && leader.offer(at: 220).grant != nil)
   }
 
-  @Test func aHolderThatKeepsMissingRepliesIsBarredForLongerEachTime() {
+  @Test func aHolderThatKeepsStallingWritesIsBarredForLongerEachTime() {
     var (leader, now_ms, bars_s) = (Grantor(), UInt64(100), [UInt64]())
-    for pause_s: UInt64 in [0, 0, 0, 0, 0, 0, 0, 0, 60] {
+    for (pause_s, index): (UInt64, UInt64) in zip([0, 0, 0, 0, 0, 0, 0, 0, 60], 10...) {
       now_ms += 1_000 * pause_s
       #expect(leader.offer(at: now_ms).grant != nil)
+      leader.store(index, at: now_ms)
       now_ms += 450
       leader.pass(to: now_ms)
       let expired_ms = now_ms
@@ -114,6 +123,33 @@ private struct Grantor {
       bars_s.append((now_ms - expired_ms) / 1_000)
     }
     #expect(bars_s == [1, 2, 4, 8, 16, 32, 64, 64, 1])
+  }
+
+  /// The reply comes at 300 ms, or the grant expires at 470 ms.
+  @Test(
+    arguments: [
+      (nil, 300, false), (nil, 600, false), (200, 300, true), (201, 300, false), (370, 600, true), (371, 600, false),
+    ] as [(UInt64?, UInt64, Bool)])
+  func aHolderIsBarredOnlyIfACommitHasWaitedAHeartbeatInterval(stored_ms: UInt64?, replied_ms: UInt64, isBarred: Bool) {
+    var leader = Grantor()
+    let late = leader.offer(at: 20)
+    if let stored_ms { leader.store(10, at: stored_ms) }
+    leader.pass(to: replied_ms)
+    leader.reply(to: late, at: replied_ms)
+    leader.store(11, at: replied_ms)
+    leader.reply(to: leader.offer(at: replied_ms, floor: 11), at: replied_ms + 10)
+    #expect((leader.offer(at: replied_ms + 10, floor: 11).grant == nil) == isBarred)
+  }
+
+  @Test(arguments: [300, 600] as [UInt64]) func aLeadersOwnPauseBarsNoHolder(resumed_ms: UInt64) {
+    var leader = Grantor()
+    _ = leader.offer(at: 15)
+    let late = leader.offer(at: 20, floor: 10)
+    leader.store(10, at: 21)
+    leader.pass(to: resumed_ms, afterPause: true)
+    leader.reply(to: late, at: resumed_ms)
+    leader.reply(to: leader.offer(at: resumed_ms), at: resumed_ms + 10)
+    #expect(leader.offer(at: resumed_ms + 10).grant != nil)
   }
 
   // MARK: The holder

@@ -6,7 +6,7 @@ import Testing
 @testable import NeedletailRaft
 
 private func at(_ ms: UInt64, suspended_ms: UInt64 = 0) -> Instant {
-  Instant(monotonic_ns: (ms - suspended_ms) * 1_000_000, boot_ns: ms * 1_000_000, wall_s: 0)
+  Instant(monotonic_ns: (ms - suspended_ms) * 1_000_000, boot_ns: ms * 1_000_000, lease_ns: ms * 1_000_000, wall_s: 0)
 }
 
 private func standing(_ role: Role, term: UInt64 = 5) -> Standing {
@@ -43,7 +43,7 @@ private func quorum(_ ids: [NodeID]) -> JointQuorum { JointQuorum(incoming: Memb
 
   private func end_ms(_ leader: ReadLeases, voters: [NodeID] = [1, 2, 3], term: UInt64 = 5, now: Instant) -> UInt64 {
     let reads = ReadStanding(voters: quorum(voters), hasCommittedInTerm: true, permitsLease: true)
-    return now.bootTime(until: leader.end_ns(standing(.leader, term: term), reads, now: now)) / 1_000_000
+    return leader.end_ns(standing(.leader, term: term), reads, now: now) / 1_000_000
   }
 
   private func withholds(_ member: ReadLeases, term: UInt64 = 5, voters: [NodeID] = [1, 2, 3], at ms: UInt64) -> Bool {

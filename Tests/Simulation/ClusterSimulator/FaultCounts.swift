@@ -16,6 +16,7 @@ package struct FaultCounts: Sendable, Equatable {
       quotaReached, quotaPassed
     case aimedFault, isolation, freeze, suspension, diskStall, leaseReplaced, leaseCheckpoint, checkpointUndone
     case lockWon, lockCancelled, lockCleanup, appliedInline
+    case slew, suspendedLeader, suspendedPromiser, suspendedHolder
 
     package var name: String {
       switch self {
@@ -91,6 +92,10 @@ package struct FaultCounts: Sendable, Equatable {
       case .freeze: "frozen machines"
       case .diskStall: "stalled disks"
       case .suspension: "suspended machines"
+      case .slew: "clocks slewed"
+      case .suspendedLeader: "leaders suspended during their read lease"
+      case .suspendedPromiser: "members suspended during their promise"
+      case .suspendedHolder: "holders suspended during their read lease"
       case .leaseReplaced: "leases replaced"
       case .leaseCheckpoint: "lease checkpoints"
       case .checkpointUndone: "lease checkpoints undone"

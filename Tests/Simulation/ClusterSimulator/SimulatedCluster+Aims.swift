@@ -8,7 +8,8 @@ import NeedletailSimulator
 
 struct Aim {
   enum Moment: CaseIterable {
-    case campaigned, won, beganTransfer, foundExpiredLease, askedLeader, confirmedReads, committedChange
+    case campaigned, won, beganTransfer, foundExpiredLease, askedLeader, confirmedReads, committedChange, promised,
+      granted
 
     fileprivate var faults: [Fault] {
       switch self {
@@ -18,6 +19,7 @@ struct Aim {
       case .askedLeader: [.bounce]
       case .committedChange: [.pause, .stallDisk, .isolate]
       case .confirmedReads: [.isolate, .delay, .freeze, .suspend]
+      case .promised, .granted: [.suspend, .suspend, .skew]
       }
     }
   }
@@ -74,6 +76,8 @@ extension SimulatedCluster {
     for effect in process.runner.effects.list {
       switch effect {
       case .peer(.send(_, .raft(let message))): noteMoments(sending: message, member)
+      case .peer(.send(_, .leaseReply)): reach(.promised, member)
+      case .peer(.send(_, .leaseOffer(let offer))) where offer.grant != nil: reach(.granted, member)
       case .peer(.send(_, .readQuery)): reach(.askedLeader, member)
       case .grantReads where new == .leader: reach(.confirmedReads, member)
       // The round may be the one that precedes an expiry.

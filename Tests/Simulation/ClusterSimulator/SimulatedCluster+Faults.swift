@@ -111,20 +111,33 @@ extension SimulatedCluster {
     guard member.isAwake else { return }
     member.clock.suspend(for_ns: pause_ns, at: now_ns)
     faults[.suspension] += 1
+    if let process = member.process, process.status.reads.holdsLease(boot_ns: member.clock.readBootTime(at: now_ns)) {
+      faults[process.heldFloor == nil ? .suspendedLeader : .suspendedHolder] += 1
+    }
+    if isBoundByPromise(member.id) { faults[.suspendedPromiser] += 1 }
     pause(member, for_ns: pause_ns)
   }
 
   /// Read leases tolerate a tenth (docs/internals/raft.md).
   var slowestClockPerMille: Int64 { options.readLeases == .none ? 500 : 900 }
 
-  private func skew(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
-    setClock(of: member, perMille: random.between(slowestClockPerMille...1000))
-    faults[.skew] += 1
-    note("the clock of \(member) runs at \(member.clock.ratePerMille) per mille")
+  /// The hardware's rate, and what a time daemon makes of it. That stays between a half and the whole of virtual time.
+  func drawClockRates(_ random: inout SimulatedRandom) -> (perMille: Int64, slewedPerMille: Int64) {
+    let (rate, slews) = (random.between(slowestClockPerMille...1000), SimulatedClock.slewsPerMille)
+    let slew = random.pick([slews.lowerBound, slews.upperBound, 1000, random.between(slews)])
+    return (rate, min(max((rate * slew + 999) / 1000, 500), 1000))
   }
 
-  func setClock(of member: SimulatedMember, perMille: Int64) {
-    member.clock.setRate(perMille: perMille, at: now_ns)
+  private func skew(_ member: SimulatedMember, _ random: inout SimulatedRandom) {
+    let (rate, slewed) = drawClockRates(&random)
+    setClock(of: member, perMille: rate, slewedPerMille: slewed)
+    faults[.skew] += 1
+    if slewed != rate { faults[.slew] += 1 }
+    note("the clock of \(member) runs at \(rate) per mille, and is slewed to \(slewed)")
+  }
+
+  func setClock(of member: SimulatedMember, perMille: Int64, slewedPerMille: Int64? = nil) {
+    member.clock.setRate(perMille: perMille, slewedPerMille: slewedPerMille, at: now_ns)
     guard let process = member.process else { return }
     scheduleTurn(member, process)
     wakeReactor(member, process)

@@ -11,6 +11,7 @@ extension SimulatedCluster {
   func instant(_ member: SimulatedMember) -> Instant {
     Instant(
       monotonic_ns: member.clock.read(at: now_ns), boot_ns: member.clock.readBootTime(at: now_ns),
+      lease_ns: member.clock.readLeaseTime(at: now_ns),
       wall_s: Int(now_ns / 1_000_000_000))
   }
 
@@ -20,6 +21,7 @@ extension SimulatedCluster {
 
   func note(_ record: LogRecord, of member: SimulatedMember) {
     guard record.level != .debug else { return }
+    if record.message.hasPrefix("no read lease") { member.missingLeaseMessages.append(record.message) }
     note("\(member): \(record.message)" + record.fields.map { " \($0.key)=\($0.value)" }.joined())
   }
 
@@ -128,7 +130,8 @@ extension SimulatedCluster {
     if let scripted = member.scriptedOptions { return scripted }
     let own = hasWorkload && disaster == nil ? profile.processOptions(&random) : options
     if hasWorkload, isHostile, disaster == nil, profile.variesFlags {
-      member.clock.setRate(perMille: random.between(slowestClockPerMille...1000), at: now_ns)
+      let (rate, slewed) = drawClockRates(&random)
+      member.clock.setRate(perMille: rate, slewedPerMille: slewed, at: now_ns)
     }
     return own
   }

@@ -17,11 +17,11 @@ extension SimulatedCluster {
     guard offer.head.floor >= process.node.standing.committed else {
       throw Violation("\(leader) grants a read lease with a floor below its commit index")
     }
-    try checkLease(until_ns: end_ns, of: leader, process)
-    guard hasPromised(holder.id, in: term, until_ns: latest_ns(end_ns, at: leader)) else {
+    try checkLease(until_ns: latest_ns(leaseTime: end_ns, at: leader), of: leader, process)
+    guard hasPromised(holder.id, in: term, until_ns: latest_ns(leaseTime: end_ns, at: leader)) else {
       throw Violation("\(leader) would wait for \(holder) after that member's promise has ended")
     }
-    let until_ns = now_ns + Int64(end_ns) - Int64(leader.clock.readBootTime(at: now_ns))
+    let until_ns = now_ns + Int64(end_ns) - Int64(leader.clock.readLeaseTime(at: now_ns))
     holder.awaitedUntil_ns = max(holder.awaitedUntil_ns, until_ns)
     record(promiseOf: leader.id, in: term, until_ns: until_ns)
   }
@@ -30,11 +30,10 @@ extension SimulatedCluster {
   func check(_ view: MemberView, of member: SimulatedMember, _ process: SimulatedProcess) throws {
     process.heldFloor = nil
     guard view.leaseEnd_ns != 0, view.leaseEnd_ns != .max else { return }
-    guard process.node.standing.role != .leader else {
-      return try checkLease(until_ns: view.leaseEnd_ns, of: member, process)
-    }
+    let until_ns = latest_ns(bootTime: view.leaseEnd_ns, at: member)
+    guard process.node.standing.role != .leader else { return try checkLease(until_ns: until_ns, of: member, process) }
     process.heldFloor = view.leaseFloor
-    guard disaster == nil, settings.clocks == .bounded, latest_ns(view.leaseEnd_ns, at: member) > member.awaitedUntil_ns
+    guard disaster == nil, settings.clocks == .bounded, until_ns > member.awaitedUntil_ns
     else { return }
     throw Violation("\(member) has a read lease that can outlast its leader's wait")
   }

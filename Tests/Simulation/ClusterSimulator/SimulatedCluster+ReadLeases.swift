@@ -40,9 +40,17 @@ extension SimulatedCluster {
     votes.promises[id]?.contains { $0.term == term && until_ns <= $0.until_ns } == true
   }
 
-  /// The virtual time at which the member's boot time reaches `end_ns`, if its clock runs at its slowest.
-  func latest_ns(_ end_ns: UInt64, at member: SimulatedMember) -> Int64 {
-    now_ns + (Int64(end_ns) - Int64(member.clock.readBootTime(at: now_ns))) * 1000 / slowestClockPerMille
+  func isBoundByPromise(_ id: NodeID) -> Bool { votes.promises[id]?.contains { now_ns < $0.until_ns } == true }
+
+  /// The virtual time at which the member's lease time reaches `end_ns`, if its clock runs at its slowest.
+  func latest_ns(leaseTime end_ns: UInt64, at member: SimulatedMember) -> Int64 {
+    now_ns + (Int64(end_ns) - Int64(member.clock.readLeaseTime(at: now_ns))) * 1000 / slowestClockPerMille
+  }
+
+  /// The same for boot time, which a time daemon can slow down further.
+  func latest_ns(bootTime end_ns: UInt64, at member: SimulatedMember) -> Int64 {
+    let left_ns = Int64(end_ns) - Int64(member.clock.readBootTime(at: now_ns))
+    return now_ns + left_ns * 1_000_000 / (slowestClockPerMille * SimulatedClock.slewsPerMille.lowerBound)
   }
 
   /// The term of a promise that binds the member now, if one is before `term`.
@@ -85,10 +93,10 @@ extension SimulatedCluster {
     throw Violation("\(holder) has a read lease, and \(member(voters[0])) is the only voter")
   }
 
-  /// `end_ns` is by the member's clock.
-  func checkLease(until_ns end_ns: UInt64, of leader: SimulatedMember, _ process: SimulatedProcess) throws {
+  /// `until_ns` is in virtual time.
+  func checkLease(until_ns: Int64, of leader: SimulatedMember, _ process: SimulatedProcess) throws {
     guard disaster == nil, settings.clocks == .bounded else { return }
-    let (term, until_ns) = (process.node.standing.term, latest_ns(end_ns, at: leader))
+    let term = process.node.standing.term
     let bound = process.node.readStanding.voters.voteResult {
       $0 == leader.id || hasPromised($0, in: term, until_ns: until_ns)
     }

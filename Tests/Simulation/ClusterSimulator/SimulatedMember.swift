@@ -63,6 +63,7 @@ final class SimulatedMember: CustomStringConvertible {
   var diskStalledUntil_ns: Int64 = 0
   /// The virtual time until which a leader waits for this member's read lease, at the least.
   var awaitedUntil_ns: Int64 = 0
+  var missingLeaseMessages: [String] = []
 
   init(_ number: Int) {
     self.number = number
@@ -149,41 +150,4 @@ final class SimulatedDirectory: MemberDirectory {
   func markRestored() { identityFile.parts = .tree }
 
   func markComplete() { identityFile.parts = .all }
-}
-
-/// A member's clock. It never runs faster than virtual time, so drift cannot excuse a lease that expires early.
-struct SimulatedClock {
-  private var start_ns: UInt64
-  private var since_ns: Int64 = 0
-  private(set) var ratePerMille: Int64 = 1000
-  /// A reboot changes it.
-  var bootOffset_ns: UInt64 = 5_000_000_000
-  /// The time of earlier suspensions, and the virtual times of the last one.
-  private var slept: (before_ns: Int64, last: Range<Int64>) = (0, 0..<0)
-
-  init(start_ns: UInt64) { self.start_ns = start_ns }
-
-  /// Monotonic time, which stands still while the machine is suspended.
-  func read(at now_ns: Int64) -> UInt64 { start_ns + UInt64(max(0, now_ns - since_ns) * ratePerMille / 1000) }
-
-  func readBootTime(at now_ns: Int64) -> UInt64 {
-    let last_ns = min(now_ns, slept.last.upperBound) - slept.last.lowerBound
-    return read(at: now_ns) + bootOffset_ns + UInt64(slept.before_ns + last_ns)
-  }
-
-  /// The virtual time until the clock reads `local_ns`.
-  func wait_ns(for local_ns: UInt64, at now_ns: Int64) -> Int64 {
-    let left = Int64(clamping: local_ns - min(local_ns, read(at: now_ns)))
-    return left == 0 ? 0 : max(0, since_ns - now_ns) + min(left, 3_600_000_000_000) * 1000 / ratePerMille + 2
-  }
-
-  mutating func setRate(perMille: Int64, at now_ns: Int64) {
-    (start_ns, since_ns, ratePerMille) = (read(at: now_ns), max(since_ns, now_ns), perMille)
-  }
-
-  /// Ends the last suspension, and begins another. Its length may be 0.
-  mutating func suspend(for_ns: Int64, at now_ns: Int64) {
-    let before_ns = slept.before_ns + min(now_ns, slept.last.upperBound) - slept.last.lowerBound
-    (start_ns, since_ns, slept) = (read(at: now_ns), now_ns + for_ns, (before_ns, now_ns..<now_ns + for_ns))
-  }
 }

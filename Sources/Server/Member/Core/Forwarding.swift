@@ -33,6 +33,8 @@ struct Forwarding {
   var hasUnsent: Bool { !unsent.isEmpty }
   var nextDeadline_ns: UInt64? { isIdle ? nil : scan.due_ns }
 
+  func awaits(_ member: NodeID) -> Bool { sent.values.contains { $0.member == member } }
+
   mutating func add(_ request: MemberRequest, _ effects: inout Effects) {
     guard unsent.count + sent.count < Self.requestsMax, request.isIdempotent || changeCount < Self.changesMax else {
       return effects.reject(request.reply, .tooManyRequests)
@@ -44,8 +46,8 @@ struct Forwarding {
     unsent.append(request)
   }
 
-  /// Sends the requests that have a route. Returns those that this member must execute, because it has become the
-  /// leader.
+  /// Sends the requests that have a route. Each route that is found is used. Returns the requests that this member must
+  /// execute, because it has become the leader.
   mutating func dispatch(now_ns: UInt64, _ effects: inout Effects, route: (NodeID, PeerHello.Channel) -> ConnectionID?)
     -> [MemberRequest]
   {

@@ -35,8 +35,12 @@ struct HeldLease {
   /// The entry that must be applied. It covers every key, because a response's header has the store's revision.
   var floor: UInt64 { mutant(.perKeyFilter) ? 0 : newest.floor }
 
-  /// When the lease ends, in boot time. 0 without a lease.
-  func end_ns(in term: UInt64, now: Instant) -> UInt64 { term == newest.term ? now.bootTime(until: grantEnd_ns) : 0 }
+  /// When the lease ends, in lease time. 0 without a lease.
+  func end_ns(in term: UInt64, now: Instant) -> UInt64 {
+    term == newest.term && grantEnd_ns > now.leaseTime_ns ? grantEnd_ns : 0
+  }
+
+  func hasOffer(in term: UInt64) -> Bool { term == newest.term }
 
   /// Replaces the lease and the floor. Returns false for an offer that a newer one has overtaken on another connection.
   mutating func take(_ offer: LeaseOffer, now: Instant) -> Bool {
@@ -83,7 +87,10 @@ struct HeldLease {
     quiet = (now_ns, now_ns, 0)
   }
 
-  func isWanted(now_ns: UInt64) -> Bool {
-    isEnabled && !isStopping && hasRead(within: 10, now_ns: now_ns) && (wasQuiet || quiet.sum_ns >= second_ns / 10)
-  }
+  func hasReaders(now_ns: UInt64) -> Bool { !isStopping && hasRead(within: 10, now_ns: now_ns) }
+
+  /// Whether writes are rare enough for a lease to be useful.
+  var isQuiet: Bool { wasQuiet || quiet.sum_ns >= second_ns / 10 }
+
+  func isWanted(now_ns: UInt64) -> Bool { isEnabled && hasReaders(now_ns: now_ns) && isQuiet }
 }

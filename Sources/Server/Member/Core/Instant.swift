@@ -2,13 +2,15 @@
 
 package struct Instant: Sendable {
   package var monotonic_ns: UInt64
-  /// Also advances while the machine is suspended. Read leases follow it, so that none outlives a suspension.
+  /// Also advances while the machine is suspended.
   package var boot_ns: UInt64
+  /// The same, at a rate that no time daemon adjusts. See `LeaseClock`.
+  package var lease_ns: UInt64
   /// Seconds since 1970. Only the IDs of new members depend on it.
   package var wall_s: Int
 
-  package init(monotonic_ns: UInt64, boot_ns: UInt64, wall_s: Int) {
-    (self.monotonic_ns, self.boot_ns, self.wall_s) = (monotonic_ns, boot_ns, wall_s)
+  package init(monotonic_ns: UInt64, boot_ns: UInt64, lease_ns: UInt64, wall_s: Int) {
+    (self.monotonic_ns, self.boot_ns, self.lease_ns, self.wall_s) = (monotonic_ns, boot_ns, lease_ns, wall_s)
   }
 }
 

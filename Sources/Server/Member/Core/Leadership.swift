@@ -28,11 +28,14 @@ struct Leadership {
   mutating func tick(_ node: RaftNode, now: Instant) -> Bool {
     guard now.boot_ns >= tick_ns + options.heartbeat_ns else { return false }
     let due = (now.boot_ns - tick_ns) / options.heartbeat_ns
-    if due > 1, node.standing.role == .leader { isLate = true }
+    if hasMissedTick(now: now), node.standing.role == .leader { isLate = true }
     tick_ns += due * options.heartbeat_ns
     node.tick()
     return true
   }
+
+  /// True after a pause, until the next `tick`.
+  func hasMissedTick(now: Instant) -> Bool { now.boot_ns >= tick_ns + 2 * options.heartbeat_ns }
 
   /// When the next tick is due, in monotonic time.
   func nextTick_ns(now: Instant) -> UInt64 {

@@ -104,6 +104,7 @@ extension MemberCore {
       }
       if message.type == .propose {
         message.remaining_ns = proposals.deadline_ns(of: message.entries).map { $0 - min($0, now_ns) }
+        peers.sentRequest(on: connection, now_ns: now_ns)
       }
       effects.send(.raft(message), on: connection)
     }

@@ -5,12 +5,12 @@ import NeedletailRaft
 extension MemberCore {
   // MARK: Reads
 
-  /// When this leader's lease ends, in boot time. 0 if it has none now.
+  /// When this leader's lease ends, in lease time. 0 if it has none now.
   mutating func leaseEnd_ns() -> UInt64 {
-    readLeases.isUsed ? now.bootTime(until: readLeases.end_ns(node.standing, node.readStanding, now: now)) : 0
+    readLeases.isUsed ? readLeases.end_ns(node.standing, node.readStanding, now: now) : 0
   }
 
-  /// When the lease that the leader has granted ends, in boot time. 0 if this member has none, or may not use it.
+  /// When the lease that the leader has granted ends, in lease time. 0 if this member has none, or may not use it.
   private mutating func heldLeaseEnd_ns() -> UInt64 {
     heldLease.isEnabled && canHoldLease ? heldLease.end_ns(in: node.standing.term, now: now) : 0
   }
@@ -26,16 +26,17 @@ extension MemberCore {
 
   var isOnlyMember: Bool { lifecycle.isSoleVoter && (!lifecycle.hasOthers || mutant(.soleVoterIgnoresCommit)) }
 
-  /// For the `ReadGate`.
+  /// For the `ReadGate`, so the end is in boot time.
   mutating func publishedLease() -> (end_ns: UInt64, floor: UInt64) {
     if lifecycle.isSoleVoter { return isOnlyMember ? (0, 0) : (.max, node.standing.committed) }
     guard readLeases.isUsed else { return (0, 0) }
     if node.standing.role == .leader {
       let end_ns = lifecycle.state == .voter ? leaseEnd_ns() : 0
-      return (end_ns, end_ns == 0 ? 0 : node.standing.committed)
+      return (publishedEnd.bootTime(of: end_ns, now: now), end_ns == 0 ? 0 : node.standing.committed)
     }
     let end_ns = heldLeaseEnd_ns()
-    return (end_ns, end_ns == 0 ? 0 : heldLease.needsTicket(now_ns: now_ns) ? .max : heldLease.floor)
+    let floor = end_ns == 0 ? 0 : heldLease.needsTicket(now_ns: now_ns) ? .max : heldLease.floor
+    return (publishedEnd.bootTime(of: end_ns, now: now), floor)
   }
 
   // MARK: Raft
@@ -47,8 +48,12 @@ extension MemberCore {
     let withholdsVotes = readLeases.withholdsVotes(in: node.standing.term, voters: node.readStanding.voters, now: now)
     node.setLease(withholdsVotes: withholdsVotes, holdsLease: leaseEnd_ns() != 0)
     node.withholding_ns = readLeases.lengthToRecord_ns(now: now)
-    grants.follow(node.standing, now_ns: now.leaseTime_ns)
+    followGrants()
     if !grants.isUnused { node.limitCommits(to: grants.commitLimit) }
+  }
+
+  private mutating func followGrants() {
+    grants.follow(node.standing, hasMissedTick: leadership.hasMissedTick(now: now), now_ns: now.leaseTime_ns)
   }
 
   mutating func nextLeaseDeadline_ns() -> UInt64? {
@@ -60,7 +65,7 @@ extension MemberCore {
   /// Call after Raft's work.
   mutating func makeOffers() -> [(ConnectionID, LeaseOffer)] {
     let standing = node.standing
-    grants.follow(standing, now_ns: now.leaseTime_ns)
+    followGrants()
     let isForAll = readLeases.takeDueOffer(standing)
     guard isForAll || !grants.isUnused else { return [] }
     grants.raiseFloor(node.storedIndexes, committed: standing.committed)
@@ -97,15 +102,17 @@ extension MemberCore {
   }
 
   mutating func receive(_ reply: LeaseReply, from member: NodeID) {
-    grants.follow(node.standing, now_ns: now.leaseTime_ns)
+    followGrants()
     guard readLeases.take(reply, from: member, now: now), node.standing.role == .leader,
       reply.offer.term == node.standing.term || mutant(.replyOfOtherTerm)
     else { return }
     grants.take(reply, from: member, now_ns: now.leaseTime_ns)
   }
 
-  /// Until when this leader waits for the member, in boot time. The simulator checks it.
-  package func grantEnd_ns(of member: NodeID) -> UInt64 { now.bootTime(until: grants.end_ns(of: member)) }
+  /// Until when this leader waits for the member, in lease time. The simulator checks it.
+  package func grantEnd_ns(of member: NodeID) -> UInt64 {
+    now.lease_ns + grants.end_ns(of: member) - now.leaseTime_ns
+  }
 
   // MARK: The other members
 
@@ -120,6 +127,37 @@ extension MemberCore {
     if mutant(.replyBeforePublish) { return effects.send(.leaseReply(reply), on: connection) }
     // It replaces the replies to earlier offers of this turn.
     unsentReply = (connection, reply)
+  }
+
+  // MARK: Missing leases
+
+  /// Call at each of Raft's ticks.
+  mutating func explainMissingLeases(_ effects: inout Effects) {
+    guard options.readLeases != .none else { return }
+    let missing = node.standing.role == .leader ? leasesMissingAtLeader() : leasesMissingAtFollower()
+    missingLeases.follow(missing, now_ns: now_ns, &effects)
+  }
+
+  private mutating func leasesMissingAtLeader() -> [MissingLeases.Lack] {
+    let (reads, id) = (node.readStanding, identity.memberID)
+    let askers = grants.waitingAskers(now_ns: now.leaseTime_ns)
+    guard leaseEnd_ns() == 0 else { return askers }
+    guard !askers.isEmpty || heldLease.hasReaders(now_ns: now_ns) else { return [] }
+    if reads.voters.isAlone(id) { return askers.map { ($0.id, .onlyVoter) } }
+    guard reads.permitsLease else { return [(id, reads.isLeaseVoid ? .failedTransfer : nil)] }
+    let (leases, now_ns) = (readLeases, now.leaseTime_ns)
+    return [
+      (id, .noQuorum(silent: reads.voters.incoming.ids.filter { $0 != id && leases.promiseEnd_ns(of: $0) <= now_ns }))
+    ]
+  }
+
+  private mutating func leasesMissingAtFollower() -> [MissingLeases.Lack] {
+    let (standing, id) = (node.standing, identity.memberID)
+    guard heldLease.isEnabled, heldLease.hasReaders(now_ns: now_ns), standing.leader != Node.none, canHoldLease,
+      heldLeaseEnd_ns() == 0
+    else { return [] }
+    guard heldLease.hasOffer(in: standing.term) else { return [(id, .noOffers(leader: standing.leader))] }
+    return [(id, heldLease.isQuiet ? nil : .frequentWrites(roundTrip_ns: peers.roundTrip_ns(to: standing.leader)))]
   }
 
   // MARK: The end of a turn

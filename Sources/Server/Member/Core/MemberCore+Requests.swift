@@ -53,7 +53,13 @@ extension MemberCore {
     for connection in peers.takeClosed() { forwarding.connectionClosed(connection) }
     guard forwarding.hasUnsent else { return }
     forwarding.term = node.standing.term
-    for request in forwarding.dispatch(now_ns: now_ns, &effects, route: peers.route) { route(request, &effects) }
+    let now_ns = now_ns
+    let own = forwarding.dispatch(now_ns: now_ns, &effects) { member, channel in
+      guard let connection = peers.route(to: member, channel) else { return nil }
+      peers.sentRequest(on: connection, now_ns: now_ns)
+      return connection
+    }
+    for request in own { route(request, &effects) }
   }
 
   mutating func dropAbandoned(_ effects: inout Effects) {

@@ -7,7 +7,10 @@ import NeedletailWAL
 extension MemberCore {
   mutating func expire(_ effects: inout Effects) {
     updateLease()
-    if needsTicks, leadership.tick(node, now: now) { readLeases.isOfferDue = true }
+    if needsTicks, leadership.tick(node, now: now) {
+      readLeases.isOfferDue = true
+      explainMissingLeases(&effects)
+    }
     if proposals.isExpiryDue(now_ns: now_ns) {
       let cause = TimeoutCause(
         id: identity.memberID, leader: node.standing.leader, voters: membership.table.config.voters,
@@ -180,7 +183,10 @@ extension MemberCore {
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)
     do { if store.isStalled { try node.log.dropSpares() } } catch { throw .log(error) }
-    peers.maintain(now_ns: now_ns, &effects)
+    if peers.isDue(now_ns: now_ns) {
+      let leader = proposals.isWaiting ? node.standing.leader : Node.none
+      peers.maintain(now_ns: now_ns, &effects) { [forwarding] in $0 == leader || forwarding.awaits($0) }
+    }
     if snapshots.isFetching { snapshots.request(now_ns: now_ns, &effects) { [peers] in peers.route(to: $0, .data) } }
   }
 

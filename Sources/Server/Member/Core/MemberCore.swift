@@ -29,6 +29,8 @@ package struct MemberCore: ~Copyable {
   var readLeases: ReadLeases
   var grants: ReadGrants
   var heldLease: HeldLease
+  var publishedEnd = PublishedEnd()
+  var missingLeases: MissingLeases
   var forwarding: Forwarding
   var membership: Membership
   var leases: Leases
@@ -78,6 +80,7 @@ package struct MemberCore: ~Copyable {
       identity.memberID, incarnation: incarnation, options, recorded_ns: node.termFile.withholding_ns, now: now)
     grants = ReadGrants(options)
     heldLease = HeldLease(incarnation: incarnation, options, now: now)
+    missingLeases = MissingLeases(options)
     forwarding = Forwarding(identity.memberID)
     membership = Membership(summary.members, ownRecord: recovered.ownRecord, options)
     leases = Leases(summary.leases, options, now_ns: now.monotonic_ns)

@@ -3,6 +3,9 @@
 // Any byte that arrives counts, so a connection is not closed because its ping is queued behind entries on a slow link.
 // The dialer pings once a second, and the accepting side responds with pongs. If the accepting side receives data but
 // no pings, it sends pings of its own to show that it is alive.
+//
+// TCP repairs a lost packet quickly only if another one follows, and otherwise waits 200 ms or more. A follower's data
+// connection is mostly idle, so the dialer also pings while it waits for the result of a request.
 import NeedletailRaft
 
 struct PeerSession {
@@ -26,6 +29,8 @@ struct PeerSession {
   /// When the last ping that got its pong was sent.
   private(set) var ackedPing_ns: UInt64 = 0
   private(set) var roundTrip_ns: UInt64 = 0
+  /// When a ping must follow the last request, unless its result has come.
+  private(set) var followUp_ns: UInt64?
 
   init(_ id: ConnectionID, line: PeerLine?, now_ns: UInt64) {
     (self.id, self.line, peer) = (id, line, line?.peer ?? Node.none)
@@ -38,10 +43,22 @@ struct PeerSession {
 
   /// Returns the round trip, unless the ping had no timestamp.
   mutating func takePong(_ sent_ns: UInt64, now_ns: UInt64) -> UInt64? {
-    ackedPing_ns = sent_ns
     guard sent_ns != 0 else { return nil }
+    ackedPing_ns = sent_ns
     roundTrip_ns = now_ns - min(now_ns, sent_ns)
     return roundTrip_ns
+  }
+
+  /// The least wait lets a write on a local network complete first.
+  mutating func sentRequest(_ options: ConsensusOptions, now_ns: UInt64) {
+    followUp_ns = now_ns + min(max(2 * roundTrip_ns, options.heartbeat_ns / 10), options.heartbeat_ns)
+  }
+
+  /// Whether a ping without a timestamp must be sent now.
+  mutating func takeFollowUp(_ options: ConsensusOptions, isWaiting: @autoclosure () -> Bool, now_ns: UInt64) -> Bool {
+    guard let due_ns = followUp_ns, due_ns <= now_ns else { return false }
+    followUp_ns = isWaiting() ? now_ns + options.heartbeat_ns : nil
+    return followUp_ns != nil
   }
 
   /// Called at least once a second.

@@ -179,9 +179,17 @@ struct PeerTable {
 
   // MARK: Connections
 
-  /// Dials missing connections, sends pings, and closes dead connections.
-  mutating func maintain(now_ns: UInt64, _ effects: inout Effects) {
-    guard let due_ns = nextDeadline_ns, due_ns <= now_ns else { return }
+  /// Call after sending something that this member awaits a result of. Heartbeats keep a control connection busy.
+  mutating func sentRequest(on connection: ConnectionID, now_ns: UInt64) {
+    guard let i = session(connection), sessions[i].line?.channel == .data else { return }
+    sessions[i].sentRequest(options, now_ns: now_ns)
+    nextDeadline_ns = earlier(nextDeadline_ns, sessions[i].followUp_ns)
+  }
+
+  func isDue(now_ns: UInt64) -> Bool { nextDeadline_ns.map { $0 <= now_ns } ?? false }
+
+  /// Dials missing connections, sends pings, and closes dead connections. Call when `isDue`.
+  mutating func maintain(now_ns: UInt64, _ effects: inout Effects, awaitsResult: (NodeID) -> Bool) {
     var dead: [ConnectionID] = []
     for i in sessions.indices {
       switch sessions[i].check(options, now_ns: now_ns) {
@@ -189,9 +197,14 @@ struct PeerTable {
       case .close: dead.append(sessions[i].id)
       case nil: break
       }
+      let peer = sessions[i].peer
+      if sessions[i].takeFollowUp(options, isWaiting: awaitsResult(peer), now_ns: now_ns) {
+        effects.send(.ping(0), on: sessions[i].id)
+      }
     }
     for connection in dead { close(connection, why: "timed out", now_ns, &effects) }
     nextDeadline_ns = sessions.isEmpty ? nil : now_ns + options.second_ns / 2
+    for session in sessions { nextDeadline_ns = earlier(nextDeadline_ns, session.followUp_ns) }
     for i in links.indices {
       for channel in Self.channels {
         guard let due_ns = links[i].dialDue_ns(channel) else { continue }

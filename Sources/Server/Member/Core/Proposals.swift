@@ -32,6 +32,7 @@ struct Proposals {
   init(incarnation: UInt64, timeout_ns: UInt64) { (self.incarnation, self.timeout_ns) = (incarnation, timeout_ns) }
 
   var isEmpty: Bool { held.isEmpty && waiting.isEmpty }
+  var isWaiting: Bool { !waiting.isEmpty }
   var isHolding: Bool { !held.isEmpty }
   var nextDeadline_ns: UInt64? { scan.due_ns }
   /// The ID of the next proposal that is passed to Raft.

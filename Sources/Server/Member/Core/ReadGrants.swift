@@ -22,8 +22,10 @@ struct ReadGrants {
     var plainSerial: UInt64 = 0
     /// It is a holder until then. 0 once it has echoed an offer after its last grant.
     var end_ns: UInt64 = 0
-    /// It gets no grant until then, because it has delayed writes or could have.
+    /// It gets no grant until then, because it has delayed a commit.
     var bar = (until_ns: UInt64(0), length_ns: UInt64(0))
+
+    var roundTrip_ns: UInt64 { arrived_ns - min(arrived_ns, reply.offer.sent_ns) }
 
     /// A member that keeps failing stalls writes less and less often.
     mutating func bar(now_ns: UInt64, second_ns: UInt64) {
@@ -44,6 +46,8 @@ struct ReadGrants {
   /// Entries that a quorum has stored and that are not committed, and since when.
   private var heldBack: [(index: UInt64, since_ns: UInt64)] = []
   private var committed: UInt64 = 0
+  /// When this leader last resumed from a pause of its own. No holder is at fault for the time before.
+  private var resumed_ns: UInt64 = 0
   /// The holders that a write has outwaited, until that is reported.
   private var outwaited: [NodeID] = []
 
@@ -60,15 +64,36 @@ struct ReadGrants {
   func end_ns(of id: NodeID) -> UInt64 { askers.first { $0.id == id }?.end_ns ?? 0 }
 
   /// Ends the grants that have expired. Those of a former term need no record: this member withholds its vote for them.
-  mutating func follow(_ standing: Standing, now_ns: UInt64) {
+  mutating func follow(_ standing: Standing, hasMissedTick: Bool, now_ns: UInt64) {
     guard standing.role == .leader, standing.term == term else {
       (term, askers, floor, heldBack) = (standing.term, [], 0, [])
       return
     }
+    if hasMissedTick { resumed_ns = now_ns }
     for i in askers.indices where askers[i].end_ns != 0 && askers[i].end_ns <= now_ns {
-      if askers[i].echoedFloor < heldBack.last?.index ?? 0 { outwaited.append(askers[i].id) }
+      if delay_ns(by: askers[i], now_ns: now_ns) > 0 { outwaited.append(askers[i].id) }
+      barIfSlow(i, now_ns: now_ns)
       askers[i].end_ns = 0
-      askers[i].bar(now_ns: now_ns, second_ns: second_ns)
+    }
+  }
+
+  /// How long an entry that a quorum has stored has waited for this member.
+  private func delay_ns(by asker: Asker, now_ns: UInt64) -> UInt64 {
+    guard let since_ns = heldBack.first(where: { $0.index > asker.echoedFloor })?.since_ns else { return 0 }
+    let (start_ns, end_ns) = (max(since_ns, resumed_ns), min(now_ns, asker.end_ns))
+    return end_ns - min(end_ns, start_ns)
+  }
+
+  /// A late reply that no commit has waited for does no harm, and is common on a link that loses packets.
+  private mutating func barIfSlow(_ i: Int, now_ns: UInt64) {
+    if delay_ns(by: askers[i], now_ns: now_ns) >= heartbeat_ns { askers[i].bar(now_ns: now_ns, second_ns: second_ns) }
+  }
+
+  /// The members that ask for a lease and have none.
+  func waitingAskers(now_ns: UInt64) -> [MissingLeases.Lack] {
+    askers.filter { $0.end_ns == 0 && $0.reply.wantsGrant && now_ns < $0.arrived_ns + second_ns }.map {
+      if now_ns < $0.bar.until_ns { return ($0.id, .barred(remaining_ns: $0.bar.until_ns - now_ns)) }
+      return ($0.id, $0.roundTrip_ns >= heartbeat_ns ? .distant(roundTrip_ns: $0.roundTrip_ns) : nil)
     }
   }
 
@@ -80,13 +105,10 @@ struct ReadGrants {
       askers.append(Asker(id: id, reply: reply, arrived_ns: now_ns))
     }
     guard let i = askers.firstIndex(where: { $0.id == id }) else { return }
+    barIfSlow(i, now_ns: now_ns)
     var asker = askers[i]
     (asker.reply, asker.arrived_ns) = (reply, now_ns)
     asker.echoedFloor = max(asker.echoedFloor, reply.offer.floor)
-    if now_ns >= reply.offer.sent_ns + heartbeat_ns {
-      asker.reply.wantsGrant = false
-      if asker.end_ns != 0 { asker.bar(now_ns: now_ns, second_ns: second_ns) }
-    }
     // A member that no longer wants a lease may still get a grant that is on its way.
     if reply.offer.serial > asker.grantSerial || (mutant(.releaseTrusted) && !reply.wantsGrant)
       || (mutant(.olderReplyEndsGrant) && reply.offer.serial == asker.plainSerial)
@@ -114,7 +136,7 @@ struct ReadGrants {
   }
 
   private func isEligible(_ asker: Asker, now_ns: UInt64) -> Bool {
-    asker.reply.wantsGrant && now_ns >= asker.bar.until_ns
+    asker.reply.wantsGrant && asker.roundTrip_ns < heartbeat_ns && now_ns >= asker.bar.until_ns
   }
 
   /// The grant for the offer that has `head`, if the member gets one. It ends at `end_ns` at the latest.

@@ -4,7 +4,7 @@
 // time ends it: neither a new term nor a restart. While a quorum is bound, no other leader can be elected, so this
 // leader's commit index covers every acknowledged write.
 //
-// Each member measures only durations, on its own clock. The leader counts from the sending of its offer, which
+// Each member measures only durations, on its `LeaseClock`. The leader counts from the sending of its offer, which
 // precedes the promise, and counts nine tenths of it, because the clocks' rates may differ by a tenth.
 import NeedletailRaft
 
@@ -129,14 +129,6 @@ struct ReadLeases {
     precondition(promises.allSatisfy { $0.serial <= offered.serial } || mutant(.replyOfOtherTerm))
     precondition(withholdsUntil_ns >= inherited.end_ns && (length_ns > 0 || promises.isEmpty))
   }
-}
-
-extension Instant {
-  /// Monotonic time stands still while the machine is suspended, and the other members' promises do not.
-  var leaseTime_ns: UInt64 { mutant(.clockStopsInPause) ? monotonic_ns : boot_ns }
-
-  /// Converts the end of a lease. 0 if it has passed.
-  func bootTime(until end_ns: UInt64) -> UInt64 { end_ns > leaseTime_ns ? end_ns - leaseTime_ns + boot_ns : 0 }
 }
 
 extension JointQuorum {

@@ -11,9 +11,15 @@ package func monotonicNanoseconds() -> UInt64 { nt_nanoseconds() &+ ClockOffset.
 package func coarseMilliseconds() -> UInt64 { nt_coarse_milliseconds() &+ ClockOffset.ns / 1_000_000 }
 
 /// Monotonic time that also advances while the machine is suspended. For deadlines that other machines rely on.
-package func bootNanoseconds() -> UInt64 {
+package func bootNanoseconds() -> UInt64 { nanoseconds(of: CLOCK_BOOTTIME) }
+
+/// Monotonic time at the hardware's rate, which no time daemon adjusts.
+package func rawNanoseconds() -> UInt64 { nanoseconds(of: CLOCK_MONOTONIC_RAW) }
+
+@inline(__always)
+private func nanoseconds(of clock: clockid_t) -> UInt64 {
   var time = timespec()
-  clock_gettime(CLOCK_BOOTTIME, &time)
+  clock_gettime(clock, &time)
   return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec) + ClockOffset.ns
 }
 
