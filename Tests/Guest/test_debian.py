@@ -130,7 +130,7 @@ def test_the_server_chooses_epoll_and_logs_why_if_rings_cause_iowait(guest):
     erase(guest, "ext4")
     start(guest, "ext4")
     expected = "transport=io_uring" if features & IORING_FEAT_NO_IOWAIT else r'transport="epoll \(.*iowait'
-    assert re.search(expected, guest.run("grep 'ready to serve client requests' /run/ext4.log"))
+    assert re.search(expected, guest.run("grep 'listening for client requests' /run/ext4.log"))
 
 
 @pytest.mark.parametrize("first_reader", ["server", "check"])

@@ -118,7 +118,8 @@ import Testing
     #expect(server.hasReaders(0))
     var sorted = RangeRequest(.all)
     sorted.sortTarget = .mod
-    await #expect(throws: ClientError.server(.invalidSortOption)) {
+    let unsupported = StatusError(.unimplemented, "RangeStream does not support custom sort orders")
+    await #expect(throws: ClientError.server(unsupported)) {
       for try await _ in client.rangeStream(sorted) {}
     }
     client.close()

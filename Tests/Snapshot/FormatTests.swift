@@ -166,7 +166,7 @@ struct FormatTests {
   ) throws -> [UInt8] {
     var bytes = header.encoded()
     let seed = bytes.withUnsafeBytes { $0.u32($0.count - 4) }
-    let compressor = try Compressor()
+    let compressor = try Compressor(.standard)
     for (i, frame) in frames.enumerated() {
       var stored = [UInt8](repeating: 0, count: Compressor.bound(frame.raw.count))
       let size = try frame.raw.withBytes { (raw) throws(SnapshotError) in

@@ -67,7 +67,7 @@ struct SnapshotParts {
       var frame = [UInt8](repeating: 0, count: SnapshotFrame.headerSize + Compressor.bound(records.count))
       let used = try frame.withUnsafeMutableBytes { (frame) throws -> Int in
         let room = UnsafeMutableRawBufferPointer(rebasing: frame[SnapshotFrame.headerSize...])
-        let size = try records.withUnsafeBytes { try Compressor().compress($0, into: room) }
+        let size = try records.withUnsafeBytes { try Compressor(.standard).compress($0, into: room) }
         SnapshotFrame(
           number: 0, rawLength: records.count, storedLength: size, firstRecord: 0, records: begun,
           dataChecksum: checksum(UnsafeRawBufferPointer(room)[..<size])

@@ -36,7 +36,7 @@ extension EntrySource {
     to path: String?, prepare: SnapshotPreparation = { _ in nil }, calls: FileCalls = FileCalls(),
     progress: ((SnapshotProgress) -> Bool)? = nil
   ) throws(SnapshotError) -> SnapshotHeader {
-    let encoder = try SnapshotEncoder(header, prepare: prepare)
+    let encoder = try SnapshotEncoder(header, level: .standard, prepare: prepare)
     var file: AtomicFile?
     if let path {
       guard !isSameFile(path, self.path) else { throw .database(.inUse(path: path)) }

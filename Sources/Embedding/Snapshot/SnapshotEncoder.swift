@@ -59,9 +59,9 @@ final class SnapshotEncoder {
   private var records: UInt32 = 0
 
   /// `contents` is the header of an `EntrySource`.
-  init(_ contents: SnapshotHeader, prepare: SnapshotPreparation) throws(SnapshotError) {
+  init(_ contents: SnapshotHeader, level: Compressor.Level, prepare: SnapshotPreparation) throws(SnapshotError) {
     totals = Totals(digest: try Digest())
-    compressor = try Compressor()
+    compressor = try Compressor(level)
     var header = contents
     header.snapshotID = .random(in: 1...UInt64.max)
     header.takenAt_s = UInt64(max(0, time(nil)))

@@ -57,7 +57,7 @@ package final class SnapshotStream {
   /// Pins the published snapshot of `database`.
   package init(_ database: Database, prepare: SnapshotPreparation = { _ in nil }) throws(SnapshotError) {
     do { source = try PinnedEntries(database) } catch { throw .database(error) }
-    encoder = try SnapshotEncoder(source.header, prepare: prepare)
+    encoder = try SnapshotEncoder(source.header, level: .fast, prepare: prepare)
     cursor = source.view.tree(TreeID(0)).cursor()
   }
 

@@ -3,13 +3,19 @@
 import CZstd
 
 final class Compressor {
-  /// zstd's default. It is three times as fast as level 6, and its output is a few percent larger.
-  static let level: Int32 = 3
+  enum Level: Int32 {
+    /// For a server, whose clients need the CPU. It takes half the time of `standard`, and its output is up to a tenth larger.
+    case fast = 1
+    /// zstd's default. It is three times as fast as level 6, and its output is a few percent larger.
+    case standard = 3
+  }
+
+  private let level: Level
   private let context: OpaquePointer
 
-  init() throws(SnapshotError) {
+  init(_ level: Level) throws(SnapshotError) {
     guard let context = ZSTD_createCCtx() else { throw .library("zstd: out of memory") }
-    self.context = context
+    (self.level, self.context) = (level, context)
   }
 
   deinit { ZSTD_freeCCtx(context) }
@@ -21,7 +27,7 @@ final class Compressor {
     _ source: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer
   ) throws(SnapshotError) -> Int {
     let size = ZSTD_compressCCtx(
-      context, out.baseAddress, out.count, source.baseAddress, source.count, Compressor.level)
+      context, out.baseAddress, out.count, source.baseAddress, source.count, level.rawValue)
     guard ZSTD_isError(size) == 0 else { throw .library("zstd: \(String(cString: ZSTD_getErrorName(size)))") }
     return size
   }

@@ -52,6 +52,7 @@ struct Configuration {
     advertisedURLs = flags[.advertiseClientURLs].map(FlagValues.parts)
     log = try LogConfiguration(flags)
     options.http.showsHandlingTimes = flags[.metrics] == "extensive"
+    options.features = FeatureGates.features(flags.isOn)
     options.node.autoCompaction.mode = try flags.autoCompaction()
     cluster = try ClusterConfiguration(flags, &options.plan)
     options.node.comparison.raisesAlarm = flags[.corruptCheckTime] != nil

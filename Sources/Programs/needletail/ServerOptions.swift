@@ -24,6 +24,7 @@ struct ServerOptions: Sendable {
   var http = HTTPOptions()
   var http2 = HTTP2Limits()
   var rangeTimeouts = RangeTimeouts()
+  var features: [MetricsPage.Feature] = []
   var hugePages = HugePages.Setting.auto
   var headSearch = HeadSearch.auto
   var slowRequest_ns: UInt64 = 300_000_000

@@ -68,7 +68,7 @@ struct ServerProcess {
       node.status, figures: figures, group: group, threads: metrics,
       quotaBytes: node.quota.bytes.map { Int64(clamping: $0) } ?? quotaBytes, watch: node.watch.figures,
       showsHandlingTimes: options.http.showsHandlingTimes, memberID: node.directory.identity.memberID,
-      peerSecurity: memberSecurity?.rules)
+      peerSecurity: memberSecurity?.rules, features: options.features)
     let context = FrontendContext(
       server: node.server, group: group, figures: figures, latch: node.latch, logger: logger,
       requestBytesMax: options.node.requestLimit, slowRequest_ns: options.slowRequest_ns,
@@ -94,7 +94,8 @@ struct ServerProcess {
 
     var trim = MemoryTrim()
     let manager = ServiceManager(logger)
-    let signal = wait(&signals, ending, manager, node.status) {
+    let served = ServedAddresses(configuration, reactors)
+    let signal = wait(&signals, ending, manager, node, whenReady: { announceReady(served) }) {
       figures.sample(node.database)
       trim.look()
       security?.look()
@@ -208,7 +209,7 @@ struct ServerProcess {
     let served = ServedAddresses(configuration, reactors)
     let identity = node.directory.identity
     // In a cluster, this is logged once the member's attributes have been replicated.
-    if configuration.replica == nil, node.status.members.table.config.isAlone(identity.memberID) {
+    if configuration.replica == nil, node.isAlone {
       logger.info(
         "published local member to cluster",
         metadata: [
@@ -226,22 +227,26 @@ struct ServerProcess {
         metadata: ["connections-max": .number(connectionsMax), "wanted": .number(options.connectionsMax)])
     }
     logger.info(
-      "ready to serve client requests",
+      "listening for client requests",
       metadata: [
         "connections-max": .number(connectionsMax),
         "reactors": .number(transports.count), "transport": "\(transports.first ?? "")",
         "listen-client-urls": "\(ServerProcess.text(served.clients))",
       ])
+    for (name, addresses) in [("HTTP", served.http), ("metrics", served.metrics)] where !addresses.isEmpty {
+      logger.info("serving \(name) only", metadata: ["urls": "\(ServerProcess.text(addresses))"])
+    }
+  }
+
+  /// These are etcd's lines. Test frameworks send their first request when they see one.
+  private func announceReady(_ served: ServedAddresses) {
+    logger.info("ready to serve client requests")
     for text in served.clients.flatMap(\.texts) {
       let isSecure = text.hasPrefix("https:") || text.hasPrefix("unixs:")
       logger.info(
         isSecure
           ? "serving client traffic securely" : "serving client traffic insecurely; this is strongly discouraged!",
         metadata: ["address": "\(text)"])
-    }
-    for (name, addresses) in [("HTTP", served.http), ("metrics", served.metrics)]
-    where !addresses.isEmpty {
-      logger.info("serving \(name) only", metadata: ["urls": "\(ServerProcess.text(addresses))"])
     }
   }
 
@@ -286,13 +291,18 @@ struct ServerProcess {
 
   /// Waits for a signal that stops the server, and returns it. Calls `sample` at least once a second meanwhile.
   private func wait(
-    _ signals: inout sigset_t, _ ending: ExpulsionSignal, _ manager: ServiceManager?, _ status: NodeStatus,
-    sample: () -> Void
+    _ signals: inout sigset_t, _ ending: ExpulsionSignal, _ manager: ServiceManager?, _ node: Node,
+    whenReady: () -> Void, sample: () -> Void
   ) -> Int32 {
-    var unnotified = manager
+    var (unnotified, isReady) = (manager, false)
     while true {
-      if status.hasJoinedQuorum { unnotified.take()?.notify("READY=1") }
-      var pause = unnotified == nil ? timespec(tv_sec: 1, tv_nsec: 0) : timespec(tv_sec: 0, tv_nsec: 100_000_000)
+      if !isReady, configuration.replica != nil || node.isAlone || node.status.isPublished.load(ordering: .relaxed) {
+        isReady = true
+        whenReady()
+      }
+      if node.status.hasJoinedQuorum { unnotified.take()?.notify("READY=1") }
+      let isStarting = unnotified != nil || !isReady
+      var pause = isStarting ? timespec(tv_sec: 0, tv_nsec: 100_000_000) : timespec(tv_sec: 1, tv_nsec: 0)
       let signal = sigtimedwait(&signals, nil, &pause)
       if signal == SIGTERM || signal == SIGINT || (signal == ExpulsionSignal.signal && ending.hasBegun(logger)) {
         return signal
@@ -314,6 +324,10 @@ struct ServerProcess {
   private static func name(_ signal: Int32) -> String {
     signal == SIGINT ? "SIGINT" : signal == SIGTERM ? "SIGTERM" : "none"
   }
+}
+
+extension Node {
+  fileprivate var isAlone: Bool { status.members.table.config.isAlone(directory.identity.memberID) }
 }
 
 /// The listen addresses by role, with the ports that were actually bound.

@@ -163,7 +163,11 @@ package final class KVServer: Service {
   /// Throws unless the range is in key order, which etcd's RangeStream requires.
   package func checkKeyOrder(_ body: UnsafeRawBufferPointer) throws(StatusError) {
     let request = try rangeRequest(body)
-    guard RangeQuery(request)?.target == .key else { throw invalid(request) }
+    guard let query = RangeQuery(request) else { throw invalid(request) }
+    // On this code, clients fall back to Range.
+    guard query.target == .key else {
+      throw StatusError(.unimplemented, "RangeStream does not support custom sort orders")
+    }
   }
 
   /// Opens a range that is sent in chunks from its own snapshot.

@@ -14,8 +14,8 @@ from launcher import Launcher
 
 from .calls import call
 
-# kubeadm 1.34 requires 3.5.24. kube-apiserver requires 3.5.13 for watch-list.
-VERSION, CLUSTER_VERSION = "3.5.30", "3.5.0"
+# With RejectOldCluster, the Go client 3.7 requires 3.6.0. kubeadm 1.34 requires 3.5.24.
+VERSION, CLUSTER_VERSION = "3.7.1", "3.7.0"
 FAILED_PRECONDITION = 9
 INVALID_TARGET = (INVALID_ARGUMENT, "etcdserver: invalid downgrade target version")
 NO_JOB = (FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
@@ -33,9 +33,15 @@ def test_same_version_everywhere(node: Node) -> None:
     with Connection(node.port) as connection:
         assert call(connection, "Maintenance.Status")["version"] == VERSION
     assert Caller(node.port).do("maintenance/status")["version"] == VERSION
-    assert json.loads(page(node.port, "/version")) == {"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION}
+    assert json.loads(page(node.port, "/version")) == {"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION, "storage": CLUSTER_VERSION}
     assert re.findall(r'^etcd_server_version\{server_version="(.*?)"', page(node.port, "/metrics"), re.M) == [VERSION]
     assert re.findall(r"etcd Version: (\S+)", printed) == [VERSION]
+
+
+def test_feature_gates_are_reported(launcher: Launcher) -> None:
+    metrics = page(launcher.node().start("--feature-gates=InitialCorruptCheck=true").ready().port, "/metrics")
+    gates = dict(re.findall(r'^etcd_server_feature_enabled\{name="(\w+)",stage="ALPHA"\} (\d)', metrics, re.M))
+    assert (gates["InitialCorruptCheck"], gates["LeaseCheckpoint"], gates["PriorityRequest"]) == ("1", "1", "0")
 
 
 def test_peer_port_has_the_same_version_page(node: Node) -> None:
@@ -55,3 +61,13 @@ def test_downgrade_is_rejected(node: Node, action: str, target: str, error: tupl
     if error == INVALID_TARGET:
         assert node.request("/v3/maintenance/downgrade", {"action": action, "version": target}) == 400
     assert json.loads(page(node.port, "/version"))["etcdcluster"] == CLUSTER_VERSION
+
+
+def test_ready_message_waits_for_a_quorum(launcher: Launcher) -> None:
+    first, second, _ = launcher.cluster()
+    first.start().wait_for_log("listening for client requests")
+    assert "etcd_network_known_peers{" in page(first.port, "/metrics")
+    assert "ready to serve" not in first.output() and "serving client traffic" not in first.output()
+    second.start()
+    first.wait_for_log("ready to serve client requests", "serving client traffic")
+    assert first.output().index("published local member") < first.output().index("ready to serve")

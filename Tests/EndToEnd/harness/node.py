@@ -295,6 +295,6 @@ def check_databases(program: Path, nodes: Sequence[Node]) -> None:
         if node.was_started and not node.is_damaged and (file := node.data / "member/db").exists():
             done = run(program, "db", "check", file)
             # A kill during the first start can leave the file without its meta pages. The next start creates it again.
-            was_starting = node.process.returncode == -signal.SIGKILL and "ready to serve" not in node.output()
+            was_starting = node.process.returncode == -signal.SIGKILL and "listening for client requests" not in node.output()
             is_unfinished = was_starting and "is not a Needletail database" in done.stderr
             assert done.returncode == 0 or is_unfinished, f"db check failed for {node}:\n{done.stdout}{done.stderr}"

@@ -72,7 +72,7 @@ def test_superseded_member_starts_only_when_forced(testbed: Testbed) -> None:
     testbed.partition(first)
     first.start()
     assert_exits_with(first, SUPERSEDED)
-    assert "ready to serve" not in first.output()
+    assert "listening for client requests" not in first.output()
 
     testbed.heal()
     # The second start shows that the decision is durable.

@@ -1,6 +1,7 @@
 // etcd's --feature-gates: parsed as etcd 3.6 parses it, and mapped to the flags that have the same effect.
 
 import NeedletailMessages
+import NeedletailServer
 
 struct FeatureGates {
   private struct Gate {
@@ -75,6 +76,17 @@ struct FeatureGates {
     FeatureGates.gates.compactMap { gate in
       guard case .fixed(let actual, let why) = gate.effect, value(of: gate) == !actual else { return nil }
       return FlagValues.Warning(message: "feature gate has no effect", name: gate.name, why: why)
+    }
+  }
+
+  /// How the server behaves with these flags, which `apply` has completed.
+  static func features(_ isSet: (Flag) -> Bool) -> [MetricsPage.Feature] {
+    gates.map { gate in
+      let stage = gate.stage == alpha ? "ALPHA" : "BETA"
+      return switch gate.effect {
+      case .flag(let flag): (gate.name, stage, isSet(flag))
+      case .fixed(let value, _): (gate.name, stage, value)
+      }
     }
   }
 

@@ -16,9 +16,6 @@ package struct ClientAPIVersion: Equatable, Sendable {
   private static var later: Self { Self(index: count - 1) }
   package static var all: [Self] { (0..<count).map { Self(index: $0) } }
 
-  /// The release that the server reports.
-  private static let reported = Array(Version.compatible.utf8).withUnsafeBytes { parse($0) }
-
   /// Parses "3.5". Anything after the minor version is ignored.
   static func parse(_ text: UnsafeRawBufferPointer) -> Self {
     var at = 0
@@ -40,11 +37,10 @@ package struct ClientAPIVersion: Equatable, Sendable {
   /// The value of the metric label `client_api_version`.
   package var label: String { self == .unknown ? "unknown" : self == .later ? "later" : "3.\(index - 1)" }
 
-  /// The error with the status code of the client's release, or else of the reported one. The Go clients of etcd 3.4 and
-  /// 3.5 try another endpoint only if a learner responds with Unavailable, and later ones only with FailedPrecondition.
+  /// The error with the status code of the client's release. The Go clients of etcd 3.4 and 3.5 try another endpoint only
+  /// if a learner responds with Unavailable, and later ones only with FailedPrecondition. Only old clients name no release.
   package func translate(_ error: StatusError) -> StatusError {
     guard error == .notForLearners else { return error }
-    let minor = (self == .unknown ? Self.reported : self).index - 1
-    return minor <= 5 ? StatusError(.unavailable, error.message) : error
+    return index - 1 <= 5 ? StatusError(.unavailable, error.message) : error
   }
 }

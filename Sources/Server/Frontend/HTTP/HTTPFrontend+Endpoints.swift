@@ -51,7 +51,7 @@ extension HTTPFrontend {
     } else if let checks = HealthCheck.checks(for: request.path) {
       health(&calls, connection, checks, request, failure)
     } else {
-      let body = "{\"etcdserver\":\"\(Version.compatible)\",\"etcdcluster\":\"\(Version.cluster)\"}"
+      let body = Version.page
       respond(connection, request.responseOptions, 200, body, type: HTTPFrontend.json)
     }
   }

@@ -67,6 +67,8 @@ package enum MemberExit {
 
 package enum Measurement {
   case proposalFailed
+  /// The cluster has this member's name and client URLs.
+  case published
   case readRound(isRetry: Bool)
   /// The leader changed during a round, or the round was abandoned.
   case readRoundFailed

@@ -198,7 +198,8 @@ struct Membership {
       return ownRecord.bytes
     }
     publishDue_ns = nil
-    // Operators and scripts wait for the log message below.
+    // The ready line follows the message below, for which operators and scripts also wait.
+    defer { effects.append(.record(.published)) }
     guard logs else { return nil }
     effects.log(
       .info, "published local member to cluster",

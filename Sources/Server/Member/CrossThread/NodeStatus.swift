@@ -71,6 +71,7 @@ package final class NodeStatus: Sendable {
   package let commitDelays = LatencyHistogram(.roundTrip)
   package let renewedLeases = Atomic<UInt64>(0)
   package let expiredLeases = Atomic<UInt64>(0)
+  package let isPublished = Atomic(false)
   package let lateHeartbeats = Atomic<UInt64>(0)
   package let promotions = Atomic<UInt64>(0)
   package let hasHistoryID: Atomic<Bool>
@@ -182,6 +183,7 @@ package final class NodeStatus: Sendable {
     case .commitDelay(let ns): commitDelays.record(ns, times: 1)
     case .leaseRenewed: renewedLeases.wrappingAdd(1, ordering: .relaxed)
     case .leaseExpired: expiredLeases.wrappingAdd(1, ordering: .relaxed)
+    case .published: isPublished.store(true, ordering: .relaxed)
     case .heartbeatsLate: lateHeartbeats.wrappingAdd(UInt64(peers.all.count), ordering: .relaxed)
     case .learnerPromoted: promotions.wrappingAdd(1, ordering: .relaxed)
     case .historyKnown: hasHistoryID.store(true, ordering: .relaxed)

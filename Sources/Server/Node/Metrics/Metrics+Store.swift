@@ -32,6 +32,9 @@ extension Metric {
 
   static let disk: [Metric] = [
     latencies("etcd_disk_wal_fsync_duration_seconds", "Latency of durable WAL writes.") { $0.logWrites },
+    latencies("etcd_disk_wal_write_duration_seconds", "Latency of WAL writes, which includes their sync.") {
+      $0.logWrites
+    },
     Metric("etcd_disk_wal_write_bytes_total", .gauge, "Bytes of entries written to the WAL.") { $0.node.logBytes.now },
     Metric("needletail_wal_written_bytes_total", .counter, "Bytes written to the WAL, with padding and preallocation.")
     {

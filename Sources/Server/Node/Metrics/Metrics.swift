@@ -147,6 +147,9 @@ extension Metric {
     version("etcd_server_version", "server_version", Version.compatible, "Compatible etcd version."),
     version("etcd_cluster_version", "cluster_version", Version.clusterLabel, "Cluster version."),
     version("needletail_version", "version", Version.program, "Needletail version."),
+    Metric("etcd_server_feature_enabled", .gauge, "Whether the server behaves as with this feature gate.") { page in
+      page.features.map { ("name=\"\($0.name)\",stage=\"\($0.stage)\"", .count($0.isEnabled ? 1 : 0)) }
+    },
     // The name and labels are etcd's, including the "debugging" prefix.
     Metric("etcd_debugging_server_alarms", .gauge, "Active alarms, by member and type.") { page in
       page.node.alarms.list.map { alarm in
@@ -317,6 +320,11 @@ extension Metric {
   }
 
   private static let peers: [Metric] = [
+    Metric("etcd_network_known_peers", .gauge, "The members that this member knows, including itself.") { page in
+      page.node.members.table.records.map {
+        ("Local=\"\(String(page.memberID, radix: 16))\",Remote=\"\(String($0.member.id, radix: 16))\"", .count(1))
+      }
+    },
     peer("etcd_network_active_peers", .gauge, "Whether a peer is connected in both directions.", "Remote") {
       .count($0.isActive.load(ordering: .relaxed) ? 1 : 0)
     },

@@ -9,6 +9,9 @@ import NeedletailTransport
 
 /// The sources of all metric values.
 package struct MetricsPage: Sendable {
+  /// One of etcd's feature gates, and how the server behaves.
+  package typealias Feature = (name: String, stage: String, isEnabled: Bool)
+
   let node: NodeStatus
   let figures: ServerMetrics
   let group: ReactorGroup
@@ -17,16 +20,19 @@ package struct MetricsPage: Sendable {
   let watch: WatchMetrics
   let showsHandlingTimes: Bool
   let memberID: UInt64
+  let features: [Feature]
   /// The TLS endpoints for clients and for peers.
   let endpoints: [TLSEndpoint]
   private(set) var store = StoreGauges()
 
   package init(
     _ node: NodeStatus, figures: ServerMetrics, group: ReactorGroup, threads: [ThreadMetrics], quotaBytes: Int64,
-    watch: WatchMetrics, showsHandlingTimes: Bool = true, memberID: UInt64 = 0, peerSecurity: PeerSecurity? = nil
+    watch: WatchMetrics, showsHandlingTimes: Bool = true, memberID: UInt64 = 0, peerSecurity: PeerSecurity? = nil,
+    features: [Feature] = []
   ) {
     endpoints = (group.secure?.endpoints ?? []) + (peerSecurity.map { [$0.accepting] } ?? [])
     self.memberID = memberID
+    self.features = features
     self.showsHandlingTimes = showsHandlingTimes
     self.watch = watch
     self.node = node

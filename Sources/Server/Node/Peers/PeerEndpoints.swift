@@ -17,10 +17,7 @@ struct PeerEndpoints {
     guard words.count == 3, words[0] == "GET" else { return page(405, "Method Not Allowed\n", identity) }
     switch path(of: words[1]) {
     case "/members": return page(200, members(table), identity, isJSON: true)
-    case "/version":
-      return page(
-        200, "{\"etcdserver\":\"\(Version.compatible)\",\"etcdcluster\":\"\(Version.cluster)\"}", identity,
-        isJSON: true)
+    case "/version": return page(200, Version.page, identity, isJSON: true)
     case "/raft/probing": return page(200, "{\"OK\":true}\n", identity, isJSON: true)
     case let path where path.hasPrefix("/raft"):
       return page(404, "needletail: etcd's peer protocol is not supported\n", identity)
