@@ -153,6 +153,15 @@ extension TreeView {
     do { return try get(key) } catch { throw .storage(error) }
   }
 
+  /// Looks the keys up together, so that their cache misses overlap.
+  func find(
+    _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, into records: UnsafeMutablePointer<UnsafeRawBufferPointer?>
+  )
+    throws(MVCCError)
+  {
+    do { try get(keys, into: records) } catch { throw .storage(error) }
+  }
+
   /// The number of entries before `key`. O(log n).
   func position(of key: UnsafeRawBufferPointer) throws(MVCCError) -> UInt64 {
     do { return try rank(key) } catch { throw .storage(error) }

@@ -98,7 +98,8 @@ private func count(_ number: some BinaryInteger) -> String {
       "Records scanned by a read-only transaction": count(node.reads.transactionRecords),
       // Sorted ranges may look at twice as many as others.
       "Keys per lock or election": count(2 * node.reads.inlineRecords),
-      "Queued requests that scan many records": count(LongReads.waitingMax),
+      "Waiting long reads": count(LongReads.limits.places),
+      "Waiting long reads per connection": count(LongReads.limits.connectionPlaces),
       "Writes that wait for a check of the disk space": count(DeletionGate.waitingMax.count),
       "Size of those writes": size(DeletionGate.waitingMax.bytes),
       "Total memory for ranges not sorted by key": size(Store.defaultSortLimit),

@@ -26,6 +26,7 @@ package final class ResidencyGuard {
   private var known: (page: PageID, isResident: Bool)?
   /// How many more pages the latest view marks as used.
   private var marks = 0
+  private var isMostlyCached = false
   /// Whether a page has been missing since `forget`, and `PageCache.drops` at that time.
   private var (hasMissed, drops) = (false, 0)
   /// The pages that were found in memory so far.
@@ -50,7 +51,7 @@ package final class ResidencyGuard {
   /// The same snapshot, whose reads throw `notInMemory`.
   package func guarded(_ view: SnapshotView) -> SnapshotView {
     if cache.drops != drops { forget() }
-    (missing, marks) = (nil, 4)
+    (missing, marks, isMostlyCached) = (nil, 4, !cache.expectsMisses && !cache.checksByReading)
     return SnapshotView(
       snapshot: view.snapshot, base: view.base, shift: view.shift, pageSize: view.pageSize, verified: resident,
       meter: meter, fingers: nil)
@@ -72,9 +73,8 @@ package final class ResidencyGuard {
   {
     let (offset, bytes) = (source.address(run.first) - source.base, run.count << Int(source.shift))
     let isKnown = known?.page == run.first
-    let isResident =
-      isKnown
-      ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes)
+    if !isKnown, admitRegion(of: run.first, source) { return try read(unguarded(source)) }
+    let isResident = isKnown ? known?.isResident == true : cache.holds(source.base, offset: offset, count: bytes)
     if !isResident {
       guard borrowed != nil else {
         (missing, known, hasMissed) = (run, (run.first, false), true)
@@ -83,11 +83,46 @@ package final class ResidencyGuard {
       borrow(offset..<offset + bytes, of: source)
     }
     if !verified.contains(run.first) { cache.noteGuardedUse(pages: max(1, bytes / 4096)) }
-    try read(
-      PageSource(
-        base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
-        scratch: nil))
+    try read(unguarded(source))
     if !isKnown, verified.contains(run.first) { remember(run.first, of: source) }
+  }
+
+  private func unguarded(_ source: PageSource) -> PageSource {
+    PageSource(
+      base: source.base, shift: source.shift, pageSize: source.pageSize, limit: source.limit, verified: verified,
+      scratch: nil)
+  }
+
+  /// If nearly all of the file is cached, one system call admits the verified pages of 2 MiB. Returns whether this page is
+  /// among them.
+  private func admitRegion(of id: PageID, _ source: PageSource) -> Bool {
+    guard isMostlyCached, verified.contains(id), resident.isWordClear(of: id),
+      (try? resident.cover(pages: UInt64(source.limit))) != nil
+    else { return false }
+    let (shift, count) = (Int(source.shift), WarmingPlan.regionBytes >> Int(source.shift))
+    let pages = Int(id) / count * count..<min(Int(id) / count * count + count, Int(source.limit))
+    // It takes as long as several checks of one page.
+    checks += 8
+    withCachedPages(source.address(PageID(pages.lowerBound)), pages.count << shift) { cached in
+      // A large value has a bit only for its first page, so a missing page excludes the last verified one before it. The
+      // pages beyond the region count as missing.
+      var followsGap = true
+      for first in stride(from: pages.lowerBound, to: pages.upperBound, by: 32).reversed() {
+        let all = verified.pages(inWordOf: PageID(first))
+        var missing = cached.missing(min(32, pages.upperBound - first), from: first - pages.lowerBound, shift: shift)
+        if exchange(&followsGap, with: false) { missing |= 1 << 31 }
+        var bits = all
+        while missing != 0 {
+          let before = all & (missing ^ (missing - 1))
+          if before == 0 { followsGap = true } else { bits &= ~(1 << (31 - before.leadingZeroBitCount)) }
+          missing &= missing - 1
+        }
+        guard bits != 0 else { continue }
+        if resident.isWordClear(of: PageID(first)) { words.append(PageID(first)) }
+        resident.insert(bits, inWordOf: PageID(first))
+      }
+    }
+    return resident.contains(id)
   }
 
   private func borrow(_ bytes: Range<Int>, of source: PageSource) {
@@ -107,9 +142,11 @@ package final class ResidencyGuard {
 
   /// Marking keeps branches and hot keys cached: see `MissMeter.noteUse`. While reads miss, other pages may soon be evicted.
   private func remember(_ id: PageID, of source: PageSource) {
-    (checks, marks) = (checks + 1, marks - 1)
+    (checks, marks) = (checks + 1, isMostlyCached ? -1 : marks - 1)
     if marks >= 0 { cache.markAsUsed(source.address(id) - source.base) }
-    guard marks >= 0 || !hasMissed, (try? resident.cover(pages: UInt64(source.limit))) != nil else { return }
+    guard marks >= 0 || !hasMissed || isMostlyCached, (try? resident.cover(pages: UInt64(source.limit))) != nil else {
+      return
+    }
     if resident.isWordClear(of: id) { words.append(id) }
     resident.insert(id)
   }

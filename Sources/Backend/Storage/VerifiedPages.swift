@@ -114,7 +114,15 @@ struct VerifiedPages: @unchecked Sendable {
     }
   }
 
-  /// These two take the 32 pages that share a word with this one.
+  /// These four take the 32 pages that share a word with this one.
+  func pages(inWordOf id: PageID) -> UInt32 {
+    bits.assumingMemoryBound(to: Atomic<UInt32>.self)[Int(id / 32) * 2].load(ordering: .relaxed)
+  }
+
+  func insert(_ pages: UInt32, inWordOf id: PageID) {
+    word(of: id).pointee.bitwiseOr(UInt64(pages) * Self.bothHalves, ordering: .relaxed)
+  }
+
   func isWordClear(of id: PageID) -> Bool { word(of: id).pointee.load(ordering: .relaxed) == 0 }
 
   func clearWord(of id: PageID) { word(of: id).pointee.store(0, ordering: .relaxed) }

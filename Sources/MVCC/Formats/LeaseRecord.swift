@@ -120,8 +120,8 @@ extension Store {
   }
 
   /// The keys attached to a lease, in key order.
-  package func keys(of id: Int64, _ view: SnapshotView) throws(MVCCError) -> [[UInt8]] {
-    try LeaseKeys.all(of: id, view.tree(lease), bytesMax: bufferedResponseLimit)
+  package func keys(of id: Int64, _ view: SnapshotView, bytesMax: Int = .max) throws(MVCCError) -> [[UInt8]] {
+    try LeaseKeys.all(of: id, view.tree(lease), bytesMax: min(bytesMax, bufferedResponseLimit))
   }
 }
 

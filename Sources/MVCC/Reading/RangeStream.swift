@@ -153,7 +153,7 @@ package final class RangeStream {
   }
 
   private func measure(_ sorted: SortedRun) throws(MVCCError) {
-    try sorted.gather()
+    try sorted.gather(inSteps: true)
     guard sorted.byteCount <= range.bound else { throw .responseTooLarge(limit: range.bound) }
     seen = sorted.seen
     ended = sorted.hasMore

@@ -31,6 +31,7 @@ struct ReadBudget {
     var rest = 0
     var goesOn: ContinuationCheck?
     var pace: DiskTimeSlice?
+    var isHopeless: (() -> Bool)?
   }
 
   private let allowance: UnsafeMutablePointer<Allowance>?
@@ -76,6 +77,7 @@ struct ReadBudget {
   private func more(_ allowance: UnsafeMutablePointer<Allowance>) throws(MVCCError) {
     while allowance.pointee.left <= 0 {
       guard allowance.pointee.rest > 0 else { throw .scanLimitExceeded(limit: recordsMax) }
+      if allowance.pointee.isHopeless.take()?() == true { throw .scanLimitExceeded(limit: recordsMax) }
       if let goesOn = allowance.pointee.goesOn, !goesOn() { throw .givenUp }
       if allowance.pointee.pace?.isOver() == true { throw .scanLimitExceeded(limit: recordsMax) }
       let next = min(
@@ -84,6 +86,13 @@ struct ReadBudget {
       allowance.pointee.left += next
       allowance.pointee.rest -= next
     }
+  }
+
+  /// Asks once, after that many records, whether the rest will exceed the budget. It then runs out at once.
+  func stop(after records: Int, ifHopeless isHopeless: @escaping () -> Bool) {
+    guard let allowance, allowance.pointee.left > records else { return }
+    allowance.pointee.rest += allowance.pointee.left - records
+    (allowance.pointee.left, allowance.pointee.isHopeless) = (records, isHopeless)
   }
 
   /// Charges additional work for the current record.

@@ -2,7 +2,7 @@
 //
 // A log row stores the version that a change replaced, not the one it wrote. The value of a put is in the row of the
 // key's next change. If that change is beyond the window, the value is the one that a read at the window's end sees. A
-// window is therefore collected first, then resolved backwards, and then delivered in order. A window ends only at a
+// window is therefore collected first, then resolved, and then delivered in order. A window ends only at a
 // revision boundary.
 import NeedletailBackend
 
@@ -148,22 +148,14 @@ private struct EventReader: ~Copyable {
 
   /// Finds each put's fields and each change's previous pair. `end` is the window's last revision.
   mutating func resolve(at end: UInt64) throws(MVCCError) {
-    // Backward pass: a change wrote the version that the key's next change replaced.
-    var nextChanges = [PinnedKey: Int](minimumCapacity: changes.count)
-    for i in changes.indices.reversed() {
-      let key = PinnedKey(bytes: changes[i].event.key)
-      let next = nextChanges.updateValue(i, forKey: key)
-      if !changes[i].event.isDelete {
-        let version = if let next { changes[next].replaced } else { try state.last(key.bytes, at: end) }
-        guard let version, !version.isTombstone, version.revision == changes[i].event.revision else {
-          let revision = changes[i].event.revision
-          throw .corrupt("the log row at \(revision.main).\(revision.sub) belongs to no version")
-        }
-        changes[i].event.fields = version.fields
-      }
-      if let next { changes[next].earlier = i }
+    for i in changes.indices {
+      // A change has written the version that the key's next change replaces, and a version names its revision.
+      guard let replaced = changes[i].replaced, let earlier = index(of: replaced.revision, before: i) else { continue }
+      changes[i].earlier = earlier
+      if !replaced.isTombstone { changes[earlier].event.fields = replaced.fields }
     }
-    // Forward pass: if a change replaced a version from its own revision, report the pair from before that revision.
+    try resolveLastPuts(at: end)
+    // If a change replaced a version from its own revision, report the pair from before that revision.
     for i in changes.indices {
       let main = changes[i].event.revision.main
       // The revision before the compacted one is not readable.
@@ -171,6 +163,47 @@ private struct EventReader: ~Copyable {
       var first = i
       while let earlier = changes[first].earlier, changes[earlier].event.revision.main == main { first = earlier }
       changes[i].event.previous = replaced.revision.main == main ? changes[first].event.previous : replaced.fields
+    }
+  }
+
+  private func index(of revision: Revision, before end: Int) -> Int? {
+    guard changes[0].event.revision <= revision else { return nil }
+    var (low, high) = (0, end)
+    while low < high {
+      let middle = (low + high) / 2
+      if changes[middle].event.revision < revision { low = middle + 1 } else { high = middle }
+    }
+    return low < end && changes[low].event.revision == revision ? low : nil
+  }
+
+  /// Finds the fields of the puts that no change of the window replaces. Their keys are looked up in groups.
+  private mutating func resolveLastPuts(at end: UInt64) throws(MVCCError) {
+    let none = UnsafeRawBufferPointer(start: nil, count: 0)
+    var (places, keys) = (InlineArray<16, Int>(repeating: 0), InlineArray<16, UnsafeRawBufferPointer>(repeating: none))
+    var records = InlineArray<16, UnsafeRawBufferPointer?>(repeating: nil)
+    var next = 0
+    while next < changes.count {
+      var count = 0
+      while count < keys.count, next < changes.count {
+        if !changes[next].event.isDelete, changes[next].event.fields.isEmpty {
+          (places[count], keys[count]) = (next, changes[next].event.key)
+          count += 1
+        }
+        next += 1
+      }
+      var found = records.mutableSpan
+      try found.withUnsafeMutableBufferPointer { (found) throws(MVCCError) in
+        try keys.span.extracting(first: count).withUnsafeBufferPointer { (keys) throws(MVCCError) in
+          try state.current.find(keys, into: found.baseAddress.unsafelyUnwrapped)
+        }
+      }
+      for i in 0..<count {
+        let revision = changes[places[i]].event.revision
+        guard let version = try state.last(keys[i], record: records[i], at: end), !version.isTombstone,
+          version.revision == revision
+        else { throw .corrupt("the log row at \(revision.main).\(revision.sub) belongs to no version") }
+        changes[places[i]].event.fields = version.fields
+      }
     }
   }
 
@@ -194,8 +227,16 @@ private struct EventReader: ~Copyable {
 extension StoreState {
   /// The version that a read at `end` sees, or the tombstone that hides it.
   func last(_ key: UnsafeRawBufferPointer, at end: UInt64) throws(MVCCError) -> Version? {
+    try last(key, record: try current.find(key), at: end)
+  }
+
+  /// The same for a key whose current record has been looked up.
+  fileprivate func last(_ key: UnsafeRawBufferPointer, record: UnsafeRawBufferPointer?, at end: UInt64)
+    throws(MVCCError)
+    -> Version?
+  {
     let newest: Version
-    if let record = try current.find(key) {
+    if let record {
       newest = try Version(record: record)
     } else if let tombstone = try graveyard.find(key) {
       newest = try Version(tombstone: tombstone)

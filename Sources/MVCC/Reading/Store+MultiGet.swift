@@ -5,15 +5,21 @@ import NeedletailSystem
 import NeedletailMessages
 
 extension Store {
+  /// Evaluates a comparison of a single key.
+  package func holds(_ comparison: Comparison, _ view: SnapshotView) throws(MVCCError) -> Bool {
+    try comparison.holds(
+      forRecord: comparison.key.count <= keyLimit ? try view.tree(current).find(comparison.key) : nil)
+  }
+
   /// Appends the same TxnResponse body as `readTransaction`. Returns false and leaves `out` unchanged if the body would
   /// exceed `bytesMax` or a lookup fails. The caller then takes the general transaction path.
   package func read(
-    _ view: SnapshotView, _ gets: MultiGet, term: UInt64, bytesMax: Int, into out: inout OutBuffer
+    _ view: SnapshotView, _ gets: MultiGet.Branch, _ holds: Bool, term: UInt64, bytesMax: Int, into out: inout OutBuffer
   ) -> Bool {
     let mark = out.count
     let start = out.reserve(ResponseHeaderEncoder.maxSize)
     out.advance(header.write(start, revision: view.word(StoreWord.revision), term: term) - start)
-    TransactionResponseEncoder.appendBranch(true, to: &out)
+    TransactionResponseEncoder.appendBranch(holds, to: &out)
     let end = mark + min(bytesMax, inlineLimit, bufferedResponseLimit)
     let isWhole = withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer.self, capacity: 16) { keys in
       var gets = gets
@@ -31,7 +37,8 @@ extension Store {
     return isWhole
   }
 
-  private func appendParts(
+  /// Appends the ResponseOps of up to 16 plain gets. False if they would pass the offset `end`, or a lookup fails.
+  func appendParts(
     _ view: SnapshotView, _ keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, end: Int, to out: inout OutBuffer
   ) -> Bool {
     withUnsafeTemporaryAllocation(of: UnsafeRawBufferPointer?.self, capacity: keys.count) { records in

@@ -19,27 +19,50 @@ package struct PlainGet {
   }
 }
 
-/// A TxnRequest with no comparisons and only plain gets. This is etcd's way to read several keys at one revision.
+/// A TxnRequest whose operations are all plain gets. This is etcd's way to read several keys at one revision.
 package struct MultiGet {
-  private var rest: UnsafeRawBufferPointer
-  package private(set) var isSerializable = true
-  package private(set) var count = 0
+  package struct Branch {
+    private var rest: UnsafeRawBufferPointer
+    private let field: UInt8
+    package private(set) var count = 0
+    fileprivate private(set) var isSerializable = true
 
-  package init?(_ body: UnsafeRawBufferPointer, countMax: Int) {
-    rest = body
-    repeat {
-      count += 1
-      guard count <= countMax, let get = next() else { return nil }
-      if !get.isSerializable { isSerializable = false }
-    } while !rest.isEmpty
-    rest = body
+    /// Takes the branch from the start of `body`, as far as it consists of plain gets.
+    @inline(__always)
+    fileprivate init(field: UInt8, from body: inout UnsafeRawBufferPointer, countMax: Int) {
+      (rest, self.field) = (body, field)
+      let all = body
+      while count < countMax, let get = next() {
+        (body, count) = (rest, count &+ 1)
+        if !get.isSerializable { isSerializable = false }
+      }
+      rest = all
+    }
+
+    @inline(__always) package mutating func next() -> PlainGet? {
+      guard var operation = rest.takeShortField(field), let range = operation.takeShortField(1), operation.isEmpty
+      else {
+        return nil
+      }
+      return PlainGet(range)
+    }
   }
 
-  package mutating func next() -> PlainGet? {
-    guard var operation = rest.takeShortField(2), let range = operation.takeShortField(1), operation.isEmpty else {
-      return nil
-    }
-    return PlainGet(range)
+  /// The fields of the comparisons, which are not validated.
+  package let comparisons: UnsafeRawBufferPointer
+  package let success: Branch
+  package let failure: Branch
+
+  package var isSerializable: Bool { success.isSerializable && failure.isSerializable }
+
+  /// `countMax` limits each of the three lists.
+  package init?(_ body: UnsafeRawBufferPointer, countMax: Int) {
+    var (rest, compared) = (body, 0)
+    while compared < countMax, rest.takeShortField(1) != nil { compared &+= 1 }
+    comparisons = UnsafeRawBufferPointer(start: body.baseAddress, count: body.count &- rest.count)
+    success = Branch(field: 2, from: &rest, countMax: countMax)
+    failure = Branch(field: 3, from: &rest, countMax: countMax)
+    guard rest.isEmpty, success.count &+ failure.count > 0 else { return nil }
   }
 }
 

@@ -115,7 +115,7 @@ package final class Node: @unchecked Sendable {
     checkpoints = CheckpointTrigger(options.checkpoint)
     replayedEntries = recovered.replayed
     if replayedEntries > 0, options.checkpoint.afterReplay { checkpoints.ask() }
-    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch)
+    watch = WatchHub(store, status: status, sink: sink, latch: latch, options: options.watch, readers: options.reactors)
     let v2 =
       options.servesV2
       ? V2Service(store, consensus: inbox, status: status, sink: sink, latch: latch, logger: logger) : nil
@@ -193,6 +193,7 @@ extension NodeOptions {
   fileprivate func services(_ log: WAL?) -> ServiceOptions {
     var options = ServiceOptions()
     (options.member, options.users, options.snapshots, options.leases) = (member, users, snapshots, consensus.leases)
+    options.reactors = reactors
     // An entry must fit a segment.
     (options.requestLimit, options.txnOperationsMax) = (
       min(requestLimit, log?.maximumPayload ?? .max), txnOperationsMax

@@ -27,6 +27,15 @@ package final class ReactorSink: ReplySink {
     for reactor in 0..<group.count where asleep >> UInt64(reactor % 64) & 1 == 1 { group.mailbox(reactor).wake() }
   }
 
+  package var bufferBytesMax: Int { group.memory.bytesMax }
+  package var isMemoryShort: Bool { group.memory.isExhausted }
+  package var isBehind: Bool { group.memory.inTransit > group.count << 20 }
+  package func charge(_ bytes: Int) { group.memory.add(bytes) }
+
+  package func replyCharged(to address: ReplyAddress, body: UnsafeRawBufferPointer) {
+    group.replyCharged(to: address, body: body)
+  }
+
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {
     group.mailbox(Int(reactor)).deliver(delivery)
   }

@@ -58,13 +58,16 @@ package final class DeletionGate: Service {
 
   init(_ context: ServiceContext, requestLimit: Int) {
     (self.context, keyPagesMax) = (context, context.store.pagesToDeleteOne(bytes: requestLimit))
-    calls = LongCalls("deletions", niceness: 0, waitingMax: Self.waitingMax.count, sink: context.sink)
+    calls = LongCalls("deletions", niceness: 0, LongCallLimits(places: Self.waitingMax.count), sink: context.sink)
   }
 
   /// A replica's upstream checks its deletions.
   package func start() throws(ThreadError) {
     if !context.store.isReplica {
-      try calls.start { (call) throws(StatusError) in try self.serve(call.job, call.reply) }
+      try calls.start { (call) throws(StatusError) in
+        try self.serve(call.job, call.reply, call.goesOn)
+        return .done
+      }
     }
   }
 
@@ -115,13 +118,13 @@ package final class DeletionGate: Service {
 
   // MARK: The thread
 
-  private func serve(_ write: Write, _ reply: ReplyAddress) throws(StatusError) {
+  private func serve(_ write: Write, _ reply: ReplyAddress, _ goesOn: @escaping ContinuationCheck) throws(StatusError) {
     guard monotonicNanoseconds() - write.since_ns < context.status.requestTimeout_ns else { throw .timedOut }
     let (tag, body, caller, deletes) = write.request
     try body.withUnsafeBufferPointer { (buffer) throws(StatusError) in
       let body = UnsafeRawBufferPointer(buffer)
       if deletes {
-        let pages = try claimPages(tag, body, caller)
+        let pages = try claimPages(tag, body, caller, goesOn)
         write.claim.withLock { $0.pages += pages }
       }
       try context.inbox.propose(tag, body, by: Proposer(caller), reply: reply, claim: write.claim.withLock { $0 })
@@ -129,12 +132,16 @@ package final class DeletionGate: Service {
     }
   }
 
-  private func claimPages(_ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ caller: Caller?) throws(StatusError)
+  private func claimPages(
+    _ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ caller: Caller?, _ goesOn: @escaping ContinuationCheck
+  ) throws(StatusError)
     -> Int
   {
     let isAlone = context.quota.claimedPages == 0
-    var fit = try scan(tag, body)
-    if fit.pages == nil, awaitEarlierDeletions(), try freeReplacedPages() || !isAlone { fit = try scan(tag, body) }
+    var fit = try scan(tag, body, goesOn)
+    if fit.pages == nil, awaitEarlierDeletions(goesOn), try freeReplacedPages() || !isAlone {
+      fit = try scan(tag, body, goesOn)
+    }
     if let pages = fit.pages, context.quota.claim(pages: pages, of: .max) { return pages }
     if fit == .nothing { context.inbox.requestSpace() }
     throw StatusError(fit, of: tag) { mayRead($0, caller) }
@@ -149,10 +156,10 @@ package final class DeletionGate: Service {
   }
 
   /// They usually take less than they have claimed. False if they are stuck.
-  private func awaitEarlierDeletions() -> Bool {
+  private func awaitEarlierDeletions(_ goesOn: ContinuationCheck) -> Bool {
     for _ in 0..<1_000 {
       guard context.quota.claimedPages > 0 else { return true }
-      guard calls.goesOn(), !context.status.isApplyStalled.load(ordering: .relaxed) else { break }
+      guard goesOn(), !context.status.isApplyStalled.load(ordering: .relaxed) else { break }
       usleep(1_000)
     }
     return false
@@ -166,7 +173,9 @@ package final class DeletionGate: Service {
     }
   }
 
-  private func scan(_ tag: CommandTag, _ body: UnsafeRawBufferPointer) throws(StatusError) -> DeletionFit {
+  private func scan(_ tag: CommandTag, _ body: UnsafeRawBufferPointer, _ goesOn: @escaping ContinuationCheck)
+    throws(StatusError) -> DeletionFit
+  {
     // The claims come first, because a commit releases its own after it has taken the pages.
     let (store, database, claimed) = (context.store, context.store.database, context.quota.claimedPages)
     let space = DeletionSpace(
@@ -177,11 +186,11 @@ package final class DeletionGate: Service {
       let view = reader.pin()
       if database.expectsMisses { view.expectMisses() }
       guard tag != .leaseRevoke else {
-        return try store.fit(ofRevoking: LeaseRequest(body).id, in: space, view, goesOn: calls.goesOn)
+        return try store.fit(ofRevoking: LeaseRequest(body).id, in: space, view, goesOn: goesOn)
       }
       let deletions =
         tag == .txn ? try Transaction(parsing: body).deletions : [DeleteRangeCommand(try DeleteRangeRequestView(body))]
-      return try store.fit(of: deletions, in: space, view, goesOn: calls.goesOn)
+      return try store.fit(of: deletions, in: space, view, goesOn: goesOn)
     } catch {
       throw StatusError(MVCCError(error, context: "measuring a deletion"))
     }

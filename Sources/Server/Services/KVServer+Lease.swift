@@ -50,25 +50,20 @@ extension KVServer {
 
   /// Adds the lease's keys to the core's response. There may be a million, so the core does not read them.
   func listKeys(for request: MemberRequest, _ response: LeaseResponse) throws(StatusError) {
-    try reads.read(request.reply) { [store, status] (view, _, out) throws(StatusError) in
-      var authorizer = Authorizer(store, status.users)
-      try authorizer.check(request.rpc, request.body, by: request.caller, view)
-      var response = response
-      response.header = status.header(of: view, store.identity)
-      do throws(MVCCError) {
-        if try store.lease(view, response.id) == nil {
-          (response.grantedTTL, response.ttl) = (0, -1)
-        } else {
-          response.keys = try store.keys(of: response.id, view)
-        }
-      } catch {
-        throw StatusError(error)
+    try reads.readAtOnceIfShort(request.reply) { [store, status] attempt, out in
+      var (authorizer, response) = (Authorizer(store, status.users), response)
+      try authorizer.check(request.rpc, request.body, by: request.caller, attempt.view)
+      response.header = status.header(of: attempt.view, store.identity)
+      if try store.lease(attempt.view, response.id) == nil {
+        (response.grantedTTL, response.ttl) = (0, -1)
+      } else {
+        response.keys = try store.keys(of: response.id, attempt.view, bytesMax: attempt.bytesMax)
       }
       response.encode(to: &out)
     }
   }
 
-  /// A long list, or one for many clients, is built on the `reads` thread, so that it does not delay heartbeats.
+  /// A long list, or one for many clients, is built on a `reads` thread, so that it does not delay heartbeats.
   func list(_ expiries: LeaseTable.Expiries, _ header: ResponseHeader, to replies: [ReplyAddress]) {
     let response: @Sendable () -> LeaseListResponse = {
       var response = LeaseListResponse()
@@ -82,7 +77,7 @@ extension KVServer {
     }
     for reply in replies {
       do throws(StatusError) {
-        try reads.read(reply) { (_, _, out) throws(StatusError) in response().encode(to: &out) }
+        try reads.read(reply) { _, out in response().encode(to: &out) }
       } catch {
         sink.reject(reply, error)
       }

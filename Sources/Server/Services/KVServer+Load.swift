@@ -5,13 +5,12 @@ import NeedletailMember
 import NeedletailMessages
 
 extension KVServer {
-  /// Moves a validated read-only transaction or LeaderRequest to the `reads` thread.
+  /// Moves a validated read-only transaction or LeaderRequest to a `reads` thread.
   package func readFromDisk(_ rpc: RPC, _ body: UnsafeRawBufferPointer, reply: ReplyAddress, by caller: Caller?)
     throws(StatusError)
   {
-    let places = body.count <= LongReads.uncached.bytesMax ? LongReads.uncached.places : 0
-    guard rpc == .txn else { return try leaderInBackground([UInt8](body), reply, caller, extraPlaces: places) }
-    try readInBackground([UInt8](body), reply, caller, extraPlaces: places)
+    guard rpc == .txn else { return try leaderInBackground([UInt8](body), reply, caller) }
+    try readInBackground([UInt8](body), reply, caller)
   }
 
   /// See `Store.load`. The request has been validated and authorized.

@@ -65,13 +65,11 @@ extension KVServer {
   }
 
   /// `body` must be a valid LeaderRequest.
-  func leaderInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?, extraPlaces: Int = 0)
-    throws(StatusError)
-  {
+  func leaderInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?) throws(StatusError) {
     let (prefix, end) = QueueKeys.bounds(body.withUnsafeBytes { try? LeaderRequest($0).name } ?? [])
-    try reads.read(reply, extraPlaces: extraPlaces) { (view, goesOn, out) throws(StatusError) in
+    try reads.read(reply, requestBytes: 3 * body.count) { attempt, out in
       try self.authorize(.leader, body, caller)
-      try self.leader(prefix, end, view, goesOn, into: &out)
+      try self.leader(prefix, end, attempt.view, attempt.goesOn, into: &out)
     }
   }
 

@@ -14,6 +14,7 @@ package struct ServiceOptions: Sendable {
   /// In bytes.
   package var requestLimit = 0
   package var txnOperationsMax = 0
+  package var reactors = 1
 
   package init() {}
 }
@@ -58,7 +59,7 @@ package final class KVServer: Service {
     (requestLimit, txnOperationsMax) = (options.requestLimit, options.txnOperationsMax)
     snapshots = SnapshotService(store, status: status, sink: sink, options: options.snapshots, logger: context.logger)
     hashes = HashService(store, inbox: context.inbox, sink: sink)
-    reads = LongReads(store, sink: sink)
+    reads = LongReads(store, threads: options.reactors, sink: sink)
     deletions = DeletionGate(context, requestLimit: requestLimit)
     logins = PasswordThreads("logins", niceness: 5, sink: sink)
     passwords = PasswordThreads("passwords", niceness: 0, sink: sink)
@@ -222,17 +223,14 @@ package final class KVServer: Service {
 
   /// Validates and runs a transaction. For a read-only one, appends the TxnResponse from the view that `pin` returns,
   /// passes the operation counts to `count`, and returns true. Returns false if the transaction was proposed, or if it
-  /// reads so much that it moved to the `reads` thread. For `wakes`, see `put`.
+  /// reads so much that it moved to a `reads` thread. For `wakes`, see `put`.
   package func txn(
     _ body: UnsafeRawBufferPointer, pin: () -> SnapshotView, reply: ReplyAddress, by caller: Caller? = nil,
     wakes: Bool = true, atOnce: Int = .max, count: (OperationCounts) -> Void = { _ in }, into out: inout OutBuffer
   ) throws(StatusError) -> Bool {
-    if let gets = multiGet(body) {
-      let view = pin()
-      if store.read(view, gets, term: status.headerTerm(of: view), bytesMax: atOnce, into: &out) {
-        count(OperationCounts(reads: gets.count))
-        return true
-      }
+    if let gets = multiGet(body), let reads = read(gets, pin(), bytesMax: atOnce, into: &out) {
+      count(OperationCounts(reads: reads))
+      return true
     }
     if let write = GuardedWrite(body), txnOperationsMax > 0 {
       try propose(write, body, pin: pin, reply, by: caller, wakes: wakes)
@@ -284,32 +282,39 @@ package final class KVServer: Service {
     if try admit(cost, reply: reply) { try propose(.txn, body, reply, claim: cost, by: caller, wakes: wakes) }
   }
 
-  /// Parses a transaction that consists only of plain gets. Nil for any other, or if there are too many gets to look up
+  /// Returns the number of keys read. Nil if the transaction must take the general path, which also reports all errors.
+  private func read(_ gets: MultiGet, _ view: SnapshotView, bytesMax: Int, into out: inout OutBuffer) -> Int? {
+    var (holds, compared, rest) = (true, 0, gets.comparisons)
+    while let bytes = rest.takeShortField(1) {
+      guard let comparison = try? Comparison(parsing: bytes), !comparison.key.isEmpty, comparison.rangeEnd.isEmpty
+      else {
+        return nil
+      }
+      guard holds else { continue }
+      guard let result = try? store.holds(comparison, view) else { return nil }
+      (holds, compared) = (result, compared + 1)
+    }
+    let branch = holds ? gets.success : gets.failure
+    let isRead = store.read(view, branch, holds, term: status.headerTerm(of: view), bytesMax: bytesMax, into: &out)
+    return isRead ? compared + branch.count : nil
+  }
+
+  /// Parses a transaction whose operations are all plain gets. Nil for any other, or if there are too many gets to look up
   /// inline. Each get counts as two records against `inlineRecords`.
   func multiGet(_ body: UnsafeRawBufferPointer) -> MultiGet? {
     MultiGet(body, countMax: min(txnOperationsMax, store.reads.inlineRecords / 2))
   }
 
   /// `body` must be a validated, read-only transaction.
-  func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?, extraPlaces: Int = 0)
-    throws(StatusError)
-  {
-    let store = store
-    try reads.read(reply, extraPlaces: extraPlaces) { (view, goesOn, out) throws(StatusError) in
-      try self.authorize(.txn, body, caller)
-      let term = self.status.headerTerm(of: view)
-      let failure: MVCCError? = body.withUnsafeBytes { body in
-        do throws(MVCCError) {
-          if let transaction = try? Transaction(parsing: body) {
-            let counts = try store.readTransaction(view, transaction, term: term, .apart(goesOn), into: &out)
-            self.status.longReadOperations.add(counts)
-          }
-          return nil
-        } catch {
-          return error
-        }
+  func readInBackground(_ body: [UInt8], _ reply: ReplyAddress, _ caller: Caller?) throws(StatusError) {
+    try reads.read(reply, requestBytes: body.count) { [self] attempt, out in
+      try authorize(.txn, body, caller)
+      let counts = try body.withUnsafeBytes {
+        try store.readTransaction(
+          attempt.view, Transaction(parsing: $0), term: status.headerTerm(of: attempt.view),
+          .apart(bytesMax: attempt.bytesMax, attempt.goesOn), into: &out)
       }
-      if let failure { throw StatusError(failure) }
+      status.longReadOperations.add(counts)
     }
   }
 

@@ -1,114 +1,168 @@
-// A queue of long-running calls that one thread serves in order. A cancellation or a disconnect ends a call, even while
-// it runs.
+// Threads that serve long-running calls from a `CallQueue`. A cancellation or a disconnect ends a call, even while it
+// runs.
 import NeedletailMember
 import NeedletailMessages
 import NeedletailSystem
 import Synchronization
 
-/// Sendable: the worker and the count are thread-safe. The rest belongs to the thread, and then to the caller of
-/// `stop`.
+struct LongCallLimits {
+  /// The places for waiting calls, of all clients and of one connection.
+  var places: Int
+  var connectionPlaces = Int.max
+  /// A connection without waiting calls can always add one that takes this many places.
+  var ownPlaces = 0
+  var wait_ns = UInt64.max
+  /// The threads after the first start when calls wait for them.
+  var threads = 1
+}
+
+/// Sendable: the monitor guards all variables. It is never held while a call runs.
 final class LongCalls<Job: Sendable>: @unchecked Sendable {
-  typealias Call = (job: Job, reply: ReplyAddress)
+  typealias Call = CallQueue<Job>.Call
+  /// An error that it throws becomes the call's response.
+  typealias Serve = @Sendable (Run) throws(StatusError) -> Outcome
 
-  enum Message: Sendable {
-    case call(Job, ReplyAddress)
-    case cancel(CallID)
-    case lost(CallID.Connection)
+  enum Outcome {
+    case done
+    /// The call runs again when the clients' memory is not short.
+    case needsMemory
   }
 
-  private let worker: Worker<Message>
+  /// A call that a thread has taken.
+  final class Run: Sendable {
+    let job: Job
+    let reply: ReplyAddress
+    fileprivate let isCanceled = Atomic(false)
+
+    fileprivate init(_ call: Call) { (job, reply) = (call.job, call.reply) }
+
+    /// Whether the call should continue, because its client still waits.
+    func goesOn() -> Bool { !isCanceled.load(ordering: .relaxed) }
+  }
+
+  private let name: String
+  private let niceness: Int32
+  private let limits: LongCallLimits
   private let sink: any ReplySink
-  /// The waiting calls and the running one, across all clients.
-  private let count = Atomic<Int>(0)
-  private let countMax: Int
-  private var waiting: [Call] = []
-  private var current: ReplyAddress?
-  private var isCanceled = false
+  /// Whether any call waits or runs. Every disconnect reads it.
+  private let isBusy = Atomic(false)
 
-  init(_ name: String, niceness: Int32, waitingMax: Int, sink: any ReplySink) {
-    worker = Worker(name, niceness: niceness)
-    countMax = waitingMax + 1
-    self.sink = sink
+  private let monitor = Monitor()
+  private var waiting = CallQueue<Job>()
+  private var awaitingMemory = CallQueue<Job>()
+  private var running: [Run] = []
+  private var threads: [Thread] = []
+  private var serve: Serve?
+  private var isStopping = false
+  private var nextExpiry_ns: UInt64 = 0
+
+  init(_ name: String, niceness: Int32, _ limits: LongCallLimits, sink: any ReplySink) {
+    (self.name, self.niceness, self.limits, self.sink) = (name, niceness, limits, sink)
   }
 
-  /// An error that `serve` throws becomes the call's response.
-  func start(_ serve: @escaping @Sendable (Call) throws(StatusError) -> Void) throws(ThreadError) {
-    try worker.start { [self] in
-      while let call = next() {
-        do throws(StatusError) { try serve(call) } catch {
-          sink.reject(call.reply, error.code == .cancelled && worker.isStopping ? .stopped : error)
-        }
-        current = nil
-        count.wrappingSubtract(1, ordering: .relaxed)
-      }
-    }
+  func start(_ serve: @escaping Serve) throws(ThreadError) {
+    monitor.lock()
+    defer { monitor.unlock() }
+    try addThread(serve)
+    self.serve = serve
   }
 
-  /// Fails the waiting calls and the running one.
+  private func addThread(_ serve: @escaping Serve) throws(ThreadError) {
+    threads.append(try Thread(name, niceness: niceness) { self.run(serve) })
+  }
+
+  /// Fails the waiting calls and the running ones.
   func stop() {
-    take(worker.stop())
-    for call in waiting { sink.reject(call.reply, .stopped) }
-    waiting = []
+    let threads = monitor.locked {
+      isStopping = true
+      serve = nil
+      for run in running { run.isCanceled.store(true, ordering: .relaxed) }
+      monitor.signal()
+      return exchange(&self.threads, with: [])
+    }
+    for thread in threads { thread.join() }
+    for call in monitor.locked({ removeWaiting(of: nil) { _ in true } }) { sink.reject(call.reply, .stopped) }
   }
 
-  // MARK: Any thread; never blocks
+  // MARK: Any thread
 
-  /// The response goes to the sink. `extraPlaces` raises the limit for this call.
-  func post(_ job: Job, _ reply: ReplyAddress, extraPlaces: Int = 0) throws(StatusError) {
-    guard !worker.isStopping else { throw StatusError.stopped }
-    guard count.wrappingAdd(1, ordering: .relaxed).newValue <= countMax + extraPlaces else {
-      count.wrappingSubtract(1, ordering: .relaxed)
-      throw StatusError.tooManyRequests
-    }
-    worker.post(.call(job, reply))
+  /// The response goes to the sink.
+  func post(_ job: Job, _ reply: ReplyAddress, places: Int = 1) throws(StatusError) {
+    let (call, connection) = (
+      Call(job: job, reply: reply, places: places, since_ns: monotonicNanoseconds()), CallID(reply).connection
+    )
+    monitor.lock()
+    defer { monitor.unlock() }
+    guard !isStopping else { throw .stopped }
+    let own = waiting.places(of: connection) + awaitingMemory.places(of: connection)
+    let hasRoom = waiting.places + awaitingMemory.places < limits.places && own < limits.connectionPlaces
+    guard hasRoom || (own == 0 && places <= limits.ownPlaces) else { throw .tooManyRequests }
+    waiting.add(call)
+    isBusy.store(true, ordering: .relaxed)
+    // Without another thread, the call waits for one of those that run.
+    if let serve, threads.count < min(limits.threads, running.count + waiting.places) { try? addThread(serve) }
+    monitor.signal()
   }
 
   /// Cancels the call if it is here. Most canceled calls are not.
-  func cancel(_ name: CallID) { if isBusy { worker.post(.cancel(name)) } }
+  func cancel(_ name: CallID) { giveUp(of: name.connection) { $0.stream == name.stream } }
 
   /// Cancels all calls of the connection.
-  func connectionLost(_ connection: CallID.Connection) { if isBusy { worker.post(.lost(connection)) } }
+  func connectionLost(_ connection: CallID.Connection) { giveUp(of: connection) { _ in true } }
 
-  private var isBusy: Bool { count.load(ordering: .relaxed) > 0 && !worker.isStopping }
-
-  // MARK: The thread
-
-  private func next() -> Call? {
-    while waiting.isEmpty {
-      guard let messages = worker.next() else { return nil }
-      take(messages)
-    }
-    guard !worker.isStopping else { return nil }
-    let call = waiting.removeFirst()
-    current = call.reply
-    isCanceled = false
-    return call
-  }
-
-  /// Whether the running call should continue, because its client still waits.
-  func goesOn() -> Bool {
-    guard !worker.isStopping else { return false }
-    take(worker.next(until_ns: 0) ?? [])
-    return !isCanceled
-  }
-
-  private func take(_ messages: [Message]) {
-    for message in messages {
-      switch message {
-      case .call(let job, let reply): waiting.append((job, reply))
-      case .cancel(let name): giveUp { CallID($0) == name }
-      case .lost(let connection): giveUp { CallID($0).connection == connection }
+  private func giveUp(of connection: CallID.Connection, _ matches: (ReplyAddress) -> Bool) {
+    guard isBusy.load(ordering: .relaxed) else { return }
+    let calls = monitor.locked {
+      for run in running where CallID(run.reply).connection == connection && matches(run.reply) {
+        run.isCanceled.store(true, ordering: .relaxed)
       }
+      return removeWaiting(of: connection) { matches($0.reply) }
+    }
+    for call in calls { sink.reject(call.reply, .cancelled) }
+  }
+
+  private func removeWaiting(of connection: CallID.Connection?, where matches: (Call) -> Bool) -> [Call] {
+    waiting.remove(of: connection, where: matches) + awaitingMemory.remove(of: connection, where: matches)
+  }
+
+  // MARK: The threads
+
+  private func run(_ serve: Serve) {
+    while let (call, run) = next() {
+      var (outcome, failure) = (Outcome.done, StatusError?.none)
+      do throws(StatusError) { outcome = try serve(run) } catch { failure = error }
+      monitor.locked {
+        running.removeAll { $0 === run }
+        if outcome == .needsMemory { if run.goesOn() { awaitingMemory.add(call) } else { failure = .cancelled } }
+        if failure?.code == .cancelled, isStopping { failure = .stopped }
+      }
+      if let failure { sink.reject(call.reply, failure) }
     }
   }
 
-  private func giveUp(_ matches: (ReplyAddress) -> Bool) {
-    if let current, matches(current) { isCanceled = true }
-    waiting.removeAll { call in
-      guard matches(call.reply) else { return false }
-      count.wrappingSubtract(1, ordering: .relaxed)
-      sink.reject(call.reply, .cancelled)
-      return true
+  private func next() -> (Call, Run)? {
+    monitor.locked {
+      while !isStopping {
+        expire()
+        if let call = (sink.isMemoryShort ? nil : awaitingMemory.take()) ?? waiting.take() {
+          let run = Run(call)
+          running.append(run)
+          return (call, run)
+        }
+        isBusy.store(!running.isEmpty || !awaitingMemory.isEmpty, ordering: .relaxed)
+        // Poll, because the reactors do not signal that they have freed memory.
+        if awaitingMemory.isEmpty { monitor.wait() } else { monitor.wait(atMost_ms: 2) }
+      }
+      return nil
+    }
+  }
+
+  private func expire() {
+    let now_ns = monotonicNanoseconds()
+    guard now_ns >= nextExpiry_ns else { return }
+    nextExpiry_ns = now_ns + 1_000_000_000
+    for call in removeWaiting(of: nil, where: { now_ns - $0.since_ns > limits.wait_ns }) {
+      sink.reject(call.reply, .timedOut)
     }
   }
 }

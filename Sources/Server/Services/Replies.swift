@@ -7,11 +7,28 @@ import NeedletailSystem
 package protocol ReplySink: ResponseSink {
   /// Sends messages on the streams of one reactor.
   func deliver(_ delivery: StreamDelivery, to reactor: UInt16)
+
+  /// The memory for all clients' requests and responses, and whether it is used up.
+  var bufferBytesMax: Int { get }
+  var isMemoryShort: Bool { get }
+  /// Whether the reactors have more than a turn's worth of `replyCharged` responses to take.
+  var isBehind: Bool { get }
+  /// Counts memory in which a response is built. A negative number returns it.
+  func charge(_ bytes: Int)
+  /// Sends a response that has waited for memory. It counts from now on, and is not rejected.
+  func replyCharged(to address: ReplyAddress, body: UnsafeRawBufferPointer)
 }
 
+/// The defaults, for sinks without streams and without a limit.
 extension ReplySink {
-  /// The default, for sinks without streams.
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {}
+  package var bufferBytesMax: Int { .max }
+  package var isMemoryShort: Bool { false }
+  package var isBehind: Bool { false }
+  package func charge(_ bytes: Int) {}
+  package func replyCharged(to address: ReplyAddress, body: UnsafeRawBufferPointer) {
+    reply(to: address, status: 0, body: body)
+  }
 }
 
 /// Routes each response by its request's `Origin`. It holds only the inboxes of the server's own threads. The threads
@@ -52,6 +69,16 @@ package final class Replies: ReplySink {
       reply(to: response.address, status: response.status, body: response.body)
     }
     clients.reply(responses.filter(isForClient))
+  }
+
+  package var bufferBytesMax: Int { clients.bufferBytesMax }
+  package var isMemoryShort: Bool { clients.isMemoryShort }
+  package var isBehind: Bool { clients.isBehind }
+  package func charge(_ bytes: Int) { clients.charge(bytes) }
+
+  package func replyCharged(to address: ReplyAddress, body: UnsafeRawBufferPointer) {
+    guard case .client = address.origin else { return reply(to: address, status: 0, body: body) }
+    clients.replyCharged(to: address, body: body)
   }
 
   package func deliver(_ delivery: StreamDelivery, to reactor: UInt16) {

@@ -1,4 +1,5 @@
 // What the server uses to keep its reactors off the disk: guarded views, and scans of a known extent.
+import Glibc
 import Testing
 
 @testable import NeedletailBackend
@@ -9,6 +10,30 @@ extension ColdReadTests {
     return try (0..<count).map { i in
       if i > 0 || direction < 0 { _ = try cursor.step(direction) }
       return Array(try cursor.entry.value)
+    }
+  }
+
+  /// A file this small counts as cached, so one check admits all its pages, except the values that lack their last page.
+  @Test func aCheckOfManyPagesAdmitsNoValueWithAGap() throws {
+    let file = try ColdFile(count: 30, size: 10_000)
+    try file.with(fits: true) { database in
+      try database.withSnapshot { view in
+        try #require(!database.expectsMisses)
+        let gaps = try stride(from: 0, to: 30, by: 3).map { i in
+          let value = try #require(try file.key(i).withUnsafeBytes { try view.tree(TreeID(0)).get($0) })
+          return (try #require(value.baseAddress) + value.count - 1 - view.base) / 4096
+        }
+        _ = try view.tree(TreeID(0)).values((0..<30).map(file.key))
+        try file.evict(from: database)
+        let descriptor = open(file.path, O_RDONLY)
+        defer { close(descriptor) }
+        posix_fadvise(descriptor, 0, 0, POSIX_FADV_RANDOM)
+        var byte: UInt8 = 0
+        for page in 0..<Int(view.source.limit) where !gaps.contains(page) { pread(descriptor, &byte, 1, page * 4096) }
+        let residency = try #require(ResidencyGuard(view))
+        let missing = (0..<30).filter { (try? residency.guarded(view).tree(TreeID(0)).value(file.key($0))) == nil }
+        #expect(missing == Array(stride(from: 0, to: 30, by: 3)) && residency.checks < 15)
+      }
     }
   }
 

@@ -21,7 +21,7 @@ extension SimulatedCluster {
       for _ in 0..<(isHostile ? 1 + random.below(4) : 20) {
         if random.chance(perMille: 300) { send(.progress, number, process) }
         process.hub.takeTurn()
-        if random.chance(perMille: 700) { process.hub.runCatchUp() }
+        process.hub.runCatchUp { random.chance(perMille: 700) }
         if random.chance(perMille: 700) { try read(number, process) }
       }
     }

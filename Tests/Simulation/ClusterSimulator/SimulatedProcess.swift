@@ -146,7 +146,7 @@ final class SimulatedProcess {
     (options.ringBytes, options.streamBytes, options.responseBytes, options.joinBytes) = (6_000, 8_000, 3_000, 1_500)
     options.progress_ms = 50
     let latch = Latch(logger) { preconditionFailure($0) }
-    return WatchHub(store, status: status, sink: signals, latch: latch, options: options) {
+    return WatchHub(store, status: status, sink: signals, latch: latch, options: options, readers: 3) {
       signals.now_ns
     }
   }

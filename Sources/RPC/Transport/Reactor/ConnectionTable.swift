@@ -132,7 +132,9 @@ package struct ConnectionTable {
 
   /// Finds the connection of a deferred response, and counts the response as delivered.
   @usableFromInline
-  package mutating func responded(_ address: ReplyAddress) -> ConnectionPointer? {
+  package mutating func responded(_ reply: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
+    let address = reply.pointee.address
+    if _slowPath(reply.pointee.number != 0) { group.memory.addInTransit(-Int(reply.pointee.number)) }
     guard let connection = find(slot: address.slot, generation: address.generation) else { return nil }
     if _slowPath(address.isPatient) {
       connection.pointee.endParkedCall()

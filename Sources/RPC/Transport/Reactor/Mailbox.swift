@@ -34,7 +34,7 @@ package struct Mail {
   package let kind: MailKind
   /// reply: the gRPC status code, 0 for OK. adopt: `AcceptedSocket.security`. handshake: 1 if it was aborted.
   package let status: UInt32
-  /// adopt: the socket. stop: the grace period in milliseconds.
+  /// reply: the bytes that are charged to the `MemoryBudget`. adopt: the socket. stop: the grace period in milliseconds.
   package let number: Int32
   @usableFromInline
   package let address: ReplyAddress
@@ -57,8 +57,8 @@ package struct Mailbox: @unchecked Sendable {
   }
 
   /// Posts the response to a request, copying the body. Any thread.
-  package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) {
-    post(kind: .reply, status: status, number: 0, address: address, body: body)
+  package func reply(to address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer, chargedBytes: Int32 = 0) {
+    post(kind: .reply, status: status, number: chargedBytes, address: address, body: body)
   }
 
   /// Like `reply`, but does not wake the reactor. Returns true if the caller must call `wake`.

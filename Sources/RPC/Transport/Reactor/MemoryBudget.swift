@@ -8,6 +8,7 @@ package struct MemoryBudget: @unchecked Sendable {
   // Sendable: the words are atomic, and the limits never change.
   private struct Words: ~Copyable {
     let held = Atomic<Int>(0)
+    let inTransit = Atomic<Int>(0)
     /// Every get reads `isExhausted`, so it shares no cache line with `held` or with another allocation.
     let before = InlineArray<16, UInt64>(repeating: 0)
     let isExhausted = Atomic<Bool>(false)
@@ -45,7 +46,7 @@ package struct MemoryBudget: @unchecked Sendable {
   @inline(__always)
   package var isExhausted: Bool { words.pointee.isExhausted.load(ordering: .relaxed) }
 
-  func add(_ bytes: Int) {
+  package func add(_ bytes: Int) {
     let held = words.pointee.held.wrappingAdd(bytes, ordering: .relaxed).newValue
     if held >= bytesMax, !isExhausted {
       if !words.pointee.isExhausted.exchange(true, ordering: .relaxed) {
@@ -54,6 +55,14 @@ package struct MemoryBudget: @unchecked Sendable {
     } else if held <= bytesMax / 4 * 3, isExhausted {
       words.pointee.isExhausted.store(false, ordering: .relaxed)
     }
+  }
+
+  /// The part of `held` that lies in mailboxes.
+  package var inTransit: Int { words.pointee.inTransit.load(ordering: .relaxed) }
+
+  func addInTransit(_ bytes: Int) {
+    words.pointee.inTransit.wrappingAdd(bytes, ordering: .relaxed)
+    add(bytes)
   }
 
   /// Whether a response of this size from another thread may be posted to its connection.

@@ -58,6 +58,13 @@ package struct ReactorGroup: @unchecked Sendable {
     if leave(address, status: status, body: body) { mailbox(Int(address.reactor)).wake() }
   }
 
+  /// Like `reply`, for a sender that has waited for memory. The response counts until its connection has it.
+  package func replyCharged(to address: ReplyAddress, body: UnsafeRawBufferPointer) {
+    guard body.count <= FrameLimits.responseBodyBytes else { return reply(to: address, status: 0, body: body) }
+    memory.addInTransit(body.count)
+    mailbox(Int(address.reactor)).reply(to: address, status: 0, body: body, chargedBytes: Int32(body.count))
+  }
+
   /// Like `reply`, but does not wake the reactor. Returns true if the caller must wake its mailbox.
   package func leave(_ address: ReplyAddress, status: UInt32, body: UnsafeRawBufferPointer) -> Bool {
     let mailbox = mailbox(Int(address.reactor))

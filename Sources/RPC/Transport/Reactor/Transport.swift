@@ -70,7 +70,7 @@ extension Transport {
 
   /// The connection of a deferred response, if it still exists.
   @inlinable package mutating func responded(_ reply: UnsafeMutablePointer<Mail>) -> ConnectionPointer? {
-    table.responded(reply.pointee.address)
+    table.responded(reply)
   }
 
   /// Handles an `adopt`, `handshake` or `stop` message.

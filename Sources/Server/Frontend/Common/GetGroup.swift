@@ -64,13 +64,13 @@ struct GetGroup<Request> {
     return true
   }
 
-  /// Looks up all gets. False if they must be served singly: there is only one, memory is short, gets wait for the
-  /// disk, or one needs its own error.
+  /// Looks up all gets. False if they must be served singly: there is only one, memory is short, a page is not
+  /// in memory, or one needs its own error.
   @inline(__always)
   mutating func find(_ calls: inout Calls) -> Bool {
-    guard count > 1, !calls.isMemoryShort, !calls.disk.policy.checksGets else { return false }
+    guard count > 1, !calls.isMemoryShort, calls.disk.policy.groupsGets else { return false }
     // Pin in a separate statement. With `calls.view()` as an argument below, Swift would retain `calls.server`.
-    let view = calls.view()
+    let view = calls.viewForGets()
     (revision, storedTerm) = (view.word(StoreWord.revision), view.word(StoreWord.appliedTerm))
     return calls.server.find(
       view, UnsafeBufferPointer(start: keys, count: count), into: records)
@@ -79,13 +79,17 @@ struct GetGroup<Request> {
 
 extension Calls {
   /// With authentication enabled, even a serializable get may have to wait: see `mustWait`.
-  var readyGets: ReadyGets { disk.policy.checksGets ? .none : !readsWait ? .all : keepsTokens ? .none : .serializable }
+  var readyGets: ReadyGets { !disk.policy.groupsGets ? .none : !readsWait ? .all : keepsTokens ? .none : .serializable }
+
+  @inline(__always) fileprivate mutating func viewForGets() -> SnapshotView {
+    _slowPath(disk.policy.checksGets) ? readView() : view()
+  }
 
   /// Looks up a get that is in no group. Nil if it is to be served like any other range.
   @inline(__always)
   mutating func find(_ body: UnsafeRawBufferPointer) -> FoundGet? {
     guard let get = PlainGet(body), !isMemoryShort else { return nil }
-    let view = _slowPath(disk.policy.checksGets) ? readView() : view()
+    let view = viewForGets()
     var record: UnsafeRawBufferPointer?
     guard server.find(view, get.key, into: &record) else { return nil }
     return FoundGet(

@@ -19,6 +19,9 @@ struct DiskPolicy {
   /// be on disk.
   private(set) var checksRanges = false
 
+  /// While most gets may miss, a group's lookup would mostly be in vain.
+  private(set) var groupsGets = true
+
   /// Whether disk threads build the chunks of large ranges. That costs a copy, so a page fault alone is not enough.
   var movesChunks: Bool { expectsMisses || hasMissed }
 
@@ -60,6 +63,7 @@ struct DiskPolicy {
     credit = min(max(0, credit + amount), Self.creditMax)
     checksGets = credit > 0
     checksRanges = checksGets || expectsMisses
+    groupsGets = !checksGets || !expectsMisses
     if credit == 0 { hasMissed = false }
   }
 }

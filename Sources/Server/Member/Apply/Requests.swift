@@ -88,7 +88,7 @@ extension Transaction {
 
 extension Comparison {
   /// Parses etcd's Compare. The operand is a oneof: the last one wins, and it is used only if it matches the target.
-  init(parsing body: UnsafeRawBufferPointer) throws(ProtoError) {
+  package init(parsing body: UnsafeRawBufferPointer) throws(ProtoError) {
     self.init(key: UnsafeRawBufferPointer(start: nil, count: 0))
     var given: CompareTarget?
     var givenNumber: Int64 = 0

@@ -27,10 +27,15 @@ package final class HashService: Service {
 
   package init(_ store: Store, inbox: MemberInbox, sink: any ReplySink) {
     (self.store, status, self.inbox, self.sink) = (store, inbox.status, inbox, sink)
-    calls = LongCalls("hash", niceness: 10, waitingMax: 16, sink: sink)
+    calls = LongCalls("hash", niceness: 10, LongCallLimits(places: 16), sink: sink)
   }
 
-  package func start() throws(ThreadError) { try calls.start { (call) throws(StatusError) in try self.serve(call) } }
+  package func start() throws(ThreadError) {
+    try calls.start { (call) throws(StatusError) in
+      try self.serve(call)
+      return .done
+    }
+  }
 
   package func stop() { calls.stop() }
 
@@ -39,7 +44,7 @@ package final class HashService: Service {
     try calls.post(Job(revision: revision), reply)
   }
 
-  private func serve(_ call: LongCalls<Job>.Call) throws(StatusError) {
+  private func serve(_ call: LongCalls<Job>.Run) throws(StatusError) {
     let reader: ReaderHandle
     do { reader = try store.database.makeReader() } catch { throw StatusError(MVCCError.storage(error)) }
     defer { reader.free() }
@@ -56,7 +61,7 @@ package final class HashService: Service {
     // A peer that lacks a compaction may lack more, so it gets this member's revisions without a hash.
     let isCompacted = isForPeer && revision.map { $0 > 0 && $0 < view.word(StoreWord.compactedRevision) } == true
     let deadline_ns = isForPeer ? monotonicNanoseconds() + Self.comparisonLimit_ns : .max
-    let goesOn = { [calls] in calls.goesOn() && monotonicNanoseconds() < deadline_ns }
+    let goesOn = { call.goesOn() && monotonicNanoseconds() < deadline_ns }
     func hash(_ view: SnapshotView) throws(MVCCError) -> StoreHash? {
       guard let revision else { return try store.hashAll(view, goesOn: goesOn) }
       return isCompacted ? try store.progress(view) : try store.hashKV(view, revision: revision, goesOn: goesOn)
@@ -78,7 +83,7 @@ package final class HashService: Service {
     sink.respond(call.reply, response)
   }
 
-  private func repeatWhenCurrent(_ call: LongCalls<Job>.Call) {
+  private func repeatWhenCurrent(_ call: LongCalls<Job>.Run) {
     inbox.afterReadIndex { [calls, sink] failure in
       guard failure == nil else { return sink.reject(call.reply, .futureRevision) }
       do throws(StatusError) { try calls.post(Job(revision: call.job.revision, isConfirmed: true), call.reply) } catch {

@@ -28,12 +28,10 @@ extension KVServer {
       }
     }
     let store = store
-    try reads.read(reply) { (view, goesOn, out) throws(StatusError) in
-      do throws(MVCCError) {
-        try store.getV2(view, query, nodesMax: store.reads.transactionRecords, goesOn: goesOn, into: &out)
-      } catch {
-        throw StatusError(error)
-      }
+    try reads.read(reply, requestBytes: query.path.bytes.count) { attempt, out in
+      try store.getV2(
+        attempt.view, query, nodesMax: store.reads.transactionRecords, bytesMax: attempt.bytesMax,
+        goesOn: attempt.goesOn, into: &out)
     }
     return false
   }

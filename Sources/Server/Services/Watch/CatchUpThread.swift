@@ -1,4 +1,4 @@
-// Reads history for lagging watchers on a separate thread, so that neither the apply thread nor the hub's other
+// Reads history for lagging watchers on separate threads, so that neither the apply thread nor the hub's other
 // watchers wait. One read serves all watchers that need the same span of history.
 import NeedletailBackend
 import NeedletailMVCC
@@ -28,6 +28,7 @@ struct CatchUpJob: Sendable {
   let compacted: UInt64
   /// Set if the revision after `start` is being read in parts. All members are at this offset in it.
   let place: RevisionCursor?
+  let thread: Int
 }
 
 struct CatchUpResult: Sendable {
@@ -47,6 +48,8 @@ struct CatchUpResult: Sendable {
 
   let members: [CatchUpMember]
   let outcome: Outcome
+  /// The `thread` of the job.
+  let thread: Int
 }
 
 final class CatchUpThread: WorkerService {
@@ -80,7 +83,9 @@ final class CatchUpThread: WorkerService {
   }
 
   func turn(_ messages: [Message]) {
-    for case .read(let job) in messages { done(CatchUpResult(members: job.members, outcome: read(job))) }
+    for case .read(let job) in messages {
+      done(CatchUpResult(members: job.members, outcome: read(job), thread: job.thread))
+    }
   }
 
   private func read(_ job: CatchUpJob) -> CatchUpResult.Outcome {

@@ -3,7 +3,7 @@
 // Correctness rests on these rules:
 // - `through` is the last revision that the hub has seen. A synced watcher has been sent everything up to it. The hub
 //   receives blocks of changes (after, through]. A gap between blocks turns synced watchers into lagging ones.
-// - A lagging watcher has been sent everything up to its position. Another thread reads the rest from the ring of
+// - A lagging watcher has been sent everything up to its position. Other threads read the rest from the ring of
 //   recent blocks or from the MVCC history. The watcher is synced again when its position reaches `through`.
 // - Each stream has a budget of bytes in flight. Beyond it no events are sent, and its watchers lag and are parked
 //   until the client has read nearly all of it. A slow client therefore costs only its budget and delays no other.
@@ -44,14 +44,16 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
   let clock: @Sendable () -> UInt64
   private let latch: Latch
   let worker = Worker<Message>("watch")
-  private let catchUpThread: CatchUpThread
+  private let catchUpThreads: [CatchUpThread]
 
   // The fields below belong to the thread.
   var streams = WatchStreamTable()
   var counts = WatcherCounts()
   /// Every event reads this and `budget`, and each check of exclusivity would cost it 100 instructions.
   @exclusivity(unchecked) var synced = SyncedWatchers()
-  var catchUp = CatchUpScheduler()
+  var catchUp: CatchUpScheduler
+  /// The catch-up threads after the first start when they get a read. 0 in the simulator.
+  private var startedThreads = 0
   var progress: WatchProgress
   @exclusivity(unchecked) var budget: WatchBudget
   var authorizer: WatchAuthorizer
@@ -64,8 +66,9 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
 
   var through: UInt64 { synced.through }
 
+  /// `readers` is the most threads that read for lagging watchers.
   package init(
-    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions,
+    _ store: Store, status: NodeStatus, sink: any ReplySink, latch: Latch, options: WatchOptions, readers: Int,
     clock: @escaping @Sendable () -> UInt64 = monotonicNanoseconds
   ) {
     self.clock = clock
@@ -79,17 +82,23 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     outbox = WatchOutbox(sink)
     let worker = worker
     feed = EventFeed(waitingBytesMax: options.ringBytes, captureBytesMax: options.ringBytes) { worker.post(.feed($0)) }
-    catchUpThread = CatchUpThread(store, options: options, figures: figures) { worker.post(.caughtUp($0)) }
+    catchUp = CatchUpScheduler(threads: readers)
+    var shared = options
+    shared.collectedBytes /= readers
+    catchUpThreads = (0..<readers).map { [figures] _ in
+      CatchUpThread(store, options: shared, figures: figures) { worker.post(.caughtUp($0)) }
+    }
   }
 
   package func start() throws(ThreadError) {
-    try catchUpThread.start()
+    try catchUpThreads[0].start()
+    startedThreads = 1
     try worker.start { self.run() }
   }
 
   package func stop() {
     worker.stop()
-    catchUpThread.stop()
+    for thread in catchUpThreads { thread.stop() }
     closeReaders()
   }
 
@@ -124,13 +133,20 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     respondToProgress()
     notifyProgress()
     if nextReport_ns != .max { reportUnreadStreams() }
-    if let job = catchUp.beginRead(membersMax: options.membersPerRead, compacted: { compactedRevision }) {
-      catchUpThread.read(job)
+    while let job = catchUp.beginRead(membersMax: options.membersPerRead, compacted: { compactedRevision }) {
+      thread(for: job).read(job)
     }
     outbox.reportConsumedRequests(heldMax: options.heldMax)
     outbox.flush()
     counts.checkInvariants()
     progress.checkInvariants()
+  }
+
+  /// If a thread cannot start, the first one does its work.
+  private func thread(for job: CatchUpJob) -> CatchUpThread {
+    guard startedThreads > 0 else { return catchUpThreads[job.thread] }
+    if job.thread == startedThreads, (try? catchUpThreads[job.thread].start()) != nil { startedThreads += 1 }
+    return catchUpThreads[job.thread < startedThreads ? job.thread : 0]
   }
 
   // MARK: For the simulator, which does not start the threads
@@ -140,7 +156,9 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     turn(worker.takeWaiting())
   }
 
-  package func runCatchUp() { catchUpThread.turn(catchUpThread.worker.takeWaiting()) }
+  package func runCatchUp(where isRun: () -> Bool = { true }) {
+    for thread in catchUpThreads where isRun() { thread.turn(thread.worker.takeWaiting()) }
+  }
 
   /// The thread waits at most until the next progress notification, and not at all while watchers remain to be removed.
   private var wakeDeadline_ns: UInt64 {
@@ -165,7 +183,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
     case .closed(let responses): close(responses)
     case .drained(let responses): drained(responses)
     case .caughtUp(let result):
-      catchUp.endRead()
+      catchUp.endRead(on: result.thread)
       take(result)
     }
   }
@@ -222,7 +240,7 @@ package final class WatchHub: WorkerService, @unchecked Sendable {
         forget(watcher)
       } else {
         streams.removeLastClosing()
-        catchUpThread.letGo(stream)
+        catchUpThreads[0].letGo(stream)
         deactivateIfIdle()
       }
     }

@@ -9,7 +9,7 @@ package struct WatchOptions: Sendable {
   /// sent only if the total stays within 125% of this budget.
   package var allStreamsBytes = 256 << 20
   package var reducedStreamBytes = 4 << 10
-  /// The limit on events encoded in one pass, for all groups together.
+  /// The limit on events encoded in one pass, for all groups together. The catch-up threads share another such amount.
   package var collectedBytes = 32 << 20
   /// Responses are split between revisions at about this size.
   package var responseBytes = 1 << 20
