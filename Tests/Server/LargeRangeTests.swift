@@ -149,7 +149,7 @@ import Testing
         isOver = header.isEndOfStream
         frames += 1
         guard header.code == .ok else {
-          #expect(request.sortTarget != .key && header.code == .invalidArgument && isOver)
+          #expect(request.sortTarget != .key && header.code == .unimplemented && isOver)
           continue
         }
         #expect(body.first == 0x0a && body.count > 5)

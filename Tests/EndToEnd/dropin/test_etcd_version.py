@@ -64,10 +64,11 @@ def test_downgrade_is_rejected(node: Node, action: str, target: str, error: tupl
 
 
 def test_ready_message_waits_for_a_quorum(launcher: Launcher) -> None:
-    first, second, _ = launcher.cluster()
+    first, *others = launcher.cluster()
     first.start().wait_for_log("listening for client requests")
     assert "etcd_network_known_peers{" in page(first.port, "/metrics")
     assert "ready to serve" not in first.output() and "serving client traffic" not in first.output()
-    second.start()
-    first.wait_for_log("ready to serve client requests", "serving client traffic")
+    for other in others:
+        other.start()
+    first.wait_for_log("serving client traffic")
     assert first.output().index("published local member") < first.output().index("ready to serve")

@@ -46,7 +46,7 @@ extension MissingLeases.Reason {
     switch self {
     case .noOffers(let leader):
       LogRecord(
-        .warning, "no read lease: the leader offers none. Set --read-leases on every member",
+        .warning, "no read lease: the leader offers none. Set --read-leases to leader or all on every member",
         ["leader-id": hex(leader)])
     case .frequentWrites(let roundTrip_ns):
       LogRecord(
@@ -63,8 +63,8 @@ extension MissingLeases.Reason {
     case .noQuorum(let silent):
       LogRecord(
         .warning,
-        "no read lease: too few voters give promises in time. Set --read-leases on every member, or raise "
-          + "--heartbeat-interval and --election-timeout",
+        "no read lease: too few voters give promises in time. Set --read-leases to leader or all on every member, "
+          + "or raise --heartbeat-interval and --election-timeout",
         ["voters-without-promise": silent.map(hex).joined(separator: ",")])
     case .failedTransfer:
       LogRecord(
