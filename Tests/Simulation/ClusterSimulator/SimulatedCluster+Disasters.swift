@@ -198,8 +198,14 @@ extension SimulatedCluster {
   /// Restores the machines one at a time. Sometimes the operator leaves out a minority.
   private func restore(from source: SimulatedMember, _ present: [SimulatedMember]) throws {
     if disaster?.snapshot == nil || random.chance(perMille: 500) {
-      let image = try source.process?.tree.image()
-      disaster?.snapshot = image
+      do {
+        let image = try source.process?.tree.image()
+        disaster?.snapshot = image
+      } catch {
+        // A snapshot reads every page, so it can be the first to meet an earlier corruption.
+        guard source.isTreeDamaged, isCorruption(error) else { throw error }
+        return note("the operator cannot save a snapshot of \(source): \(error)")
+      }
     }
     guard let image = disaster?.snapshot, let initialMembers = disaster?.initialMembers,
       let lineage = disaster?.newLineage("restored")
