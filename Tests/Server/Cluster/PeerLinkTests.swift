@@ -28,7 +28,9 @@ struct PeerLinkTests {
     session.phase = .open
     return (first...100).first { second in
       if second <= heardUntil { session.heard(now_ns: second * second_ns) }
-      if case .close = session.check(ConsensusOptions(), now_ns: second * second_ns) { return true }
+      if case .close = session.check(ConsensusOptions(), now_ns: second * second_ns, awaitsResult: { _ in false }) {
+        return true
+      }
       return false
     }
   }
@@ -36,10 +38,11 @@ struct PeerLinkTests {
   /// The milliseconds at which a ping follows the requests. Their results come at 250 ms.
   private func followUps(requests: [UInt64], roundTrip_ms: UInt64) -> [UInt64] {
     var session = PeerSession(ConnectionID(1), line: PeerLine(peer: 2, channel: .data), now_ns: 0)
+    session.phase = .open
     _ = session.takePong(1, now_ns: 1 + roundTrip_ms * 1_000_000)
     return (0..<1_000).filter { ms in
-      if requests.contains(ms) { session.sentRequest(ConsensusOptions(), now_ns: ms * 1_000_000) }
-      return session.takeFollowUp(ConsensusOptions(), isWaiting: ms < 250, now_ns: ms * 1_000_000)
+      if requests.contains(ms) { _ = session.sentRequest(ConsensusOptions(), now_ns: ms * 1_000_000) }
+      return session.check(ConsensusOptions(), now_ns: ms * 1_000_000) { _ in ms < 250 } != nil
     }
   }
 

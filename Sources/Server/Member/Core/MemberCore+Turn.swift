@@ -183,7 +183,7 @@ extension MemberCore {
     if lifecycle.hasOthers || node.isUnfit { checkDisk(isShortOfSpace: isShortOfSpace, &effects) }
     try retention.trim(node, hasOthers: lifecycle.hasOthers, isShortOfSpace: isShortOfSpace, &effects)
     do { if store.isStalled { try node.log.dropSpares() } } catch { throw .log(error) }
-    if peers.isDue(now_ns: now_ns) {
+    if peers.nextDeadline_ns ?? .max <= now_ns {
       let leader = proposals.isWaiting ? node.standing.leader : Node.none
       peers.maintain(now_ns: now_ns, &effects) { [forwarding] in $0 == leader || forwarding.awaits($0) }
     }

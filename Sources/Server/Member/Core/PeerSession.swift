@@ -49,20 +49,23 @@ struct PeerSession {
     return roundTrip_ns
   }
 
-  /// The least wait lets a write on a local network complete first.
-  mutating func sentRequest(_ options: ConsensusOptions, now_ns: UInt64) {
+  /// Returns `followUp_ns`. Its least wait lets a write on a local network complete first. Heartbeats keep a control
+  /// connection busy.
+  mutating func sentRequest(_ options: ConsensusOptions, now_ns: UInt64) -> UInt64? {
+    guard line?.channel == .data else { return nil }
     followUp_ns = now_ns + min(max(2 * roundTrip_ns, options.heartbeat_ns / 10), options.heartbeat_ns)
+    return followUp_ns
   }
 
-  /// Whether a ping without a timestamp must be sent now.
-  mutating func takeFollowUp(_ options: ConsensusOptions, isWaiting: @autoclosure () -> Bool, now_ns: UInt64) -> Bool {
-    guard let due_ns = followUp_ns, due_ns <= now_ns else { return false }
-    followUp_ns = isWaiting() ? now_ns + options.heartbeat_ns : nil
-    return followUp_ns != nil
+  /// Called at least once a second, and at `followUp_ns`.
+  mutating func check(_ options: ConsensusOptions, now_ns: UInt64, awaitsResult: (NodeID) -> Bool) -> Action? {
+    let action = checkLiveness(options, now_ns: now_ns)
+    guard followUp_ns ?? .max <= now_ns else { return action }
+    followUp_ns = awaitsResult(peer) ? now_ns + options.heartbeat_ns : nil
+    return action ?? (followUp_ns == nil ? nil : .ping(0))
   }
 
-  /// Called at least once a second.
-  mutating func check(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
+  private mutating func checkLiveness(_ options: ConsensusOptions, now_ns: UInt64) -> Action? {
     let limit_ns = options.peerTimeout_ns
     // The handshake's timeout counts from the connection's start, so that a trickle of bytes cannot keep an
     // unidentified client connected.

@@ -179,27 +179,20 @@ struct PeerTable {
 
   // MARK: Connections
 
-  /// Call after sending something that this member awaits a result of. Heartbeats keep a control connection busy.
+  /// Call after sending something that this member awaits a result of.
   mutating func sentRequest(on connection: ConnectionID, now_ns: UInt64) {
-    guard let i = session(connection), sessions[i].line?.channel == .data else { return }
-    sessions[i].sentRequest(options, now_ns: now_ns)
-    nextDeadline_ns = earlier(nextDeadline_ns, sessions[i].followUp_ns)
+    guard let i = session(connection) else { return }
+    nextDeadline_ns = earlier(nextDeadline_ns, sessions[i].sentRequest(options, now_ns: now_ns))
   }
 
-  func isDue(now_ns: UInt64) -> Bool { nextDeadline_ns.map { $0 <= now_ns } ?? false }
-
-  /// Dials missing connections, sends pings, and closes dead connections. Call when `isDue`.
+  /// Dials missing connections, sends pings, and closes dead connections. Call once `nextDeadline_ns` has come.
   mutating func maintain(now_ns: UInt64, _ effects: inout Effects, awaitsResult: (NodeID) -> Bool) {
     var dead: [ConnectionID] = []
     for i in sessions.indices {
-      switch sessions[i].check(options, now_ns: now_ns) {
+      switch sessions[i].check(options, now_ns: now_ns, awaitsResult: awaitsResult) {
       case .ping(let sent_ns): effects.send(.ping(sent_ns), on: sessions[i].id)
       case .close: dead.append(sessions[i].id)
       case nil: break
-      }
-      let peer = sessions[i].peer
-      if sessions[i].takeFollowUp(options, isWaiting: awaitsResult(peer), now_ns: now_ns) {
-        effects.send(.ping(0), on: sessions[i].id)
       }
     }
     for connection in dead { close(connection, why: "timed out", now_ns, &effects) }
