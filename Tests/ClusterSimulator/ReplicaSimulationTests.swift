@@ -26,6 +26,13 @@ import Testing
     #expect(expected.filter { counts[$0] == nil } == [])
   }
 
+  /// With this seed, the upstream is restored and compacted in the short break after a GOAWAY.
+  @Test func aReplicaComparesKeysIfItsRevisionWasCompactedBetweenTwoWatches() throws {
+    let simulation = ReplicaSimulation(seed: 926_350_541)
+    try simulation.run()
+    #expect(simulation.counts["comparing all keys with the upstream's"] != nil)
+  }
+
   @Test func aReplicaSimulationIsDeterministicForItsSeed() throws {
     let traces = try [1, 1, 2].map { (seed: UInt64) in
       var lines: [String] = []

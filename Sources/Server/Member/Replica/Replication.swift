@@ -38,7 +38,7 @@ struct Replication {
   private var paused: UpstreamConnectionID?
   private var setbacks = WatchSetbacks()
   private var hasReconnected = true
-  /// There has been an outage since the store's events or data were last compared, so a restore is possible.
+  /// A restore is possible since the store's events or data were last compared, as after an outage.
   private var mayBeRestored = true
   /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
@@ -304,6 +304,8 @@ struct Replication {
     guard compacted <= backlog.handed else {
       return .stale(why: "the upstream has compacted its history up to revision \(compacted)")
     }
+    // The compaction has removed the events that would show a restore, however short the break between the watches was.
+    if next > 0, compacted == backlog.handed { mayBeRestored = true }
     upstreamCompacted = compacted
     return .idle
   }
