@@ -89,7 +89,7 @@ extension SimulatedCluster {
     if let waiting = present.first(where: { $0.process?.status.state.isCatchingUp == true }) {
       return "\(waiting) does not serve"
     }
-    if let watcher = watchers.firstIndex(where: { $0.position + 20 <= oracle.revision }) {
+    if let watcher = watchers.indices.first(where: { watchers[$0].position + 20 <= reachableRevision(ofWatcher: $0) }) {
       return "watcher \(watcher) has not caught up on \(attachedMember(watcher)?.description ?? "any member")"
     }
     guard !activeClients.isEmpty else { return nil }
@@ -97,6 +97,12 @@ extension SimulatedCluster {
       return "\(voter) serves no \(voter.hasServed.write ? "linearizable reads" : "writes")"
     }
     return activeClients.first { clients[$0].responseCount < goals[$0] }.map { "client \($0) gets no responses" }
+  }
+
+  /// A watcher cannot overtake a slow learner.
+  private func reachableRevision(ofWatcher number: Int) -> Int64 {
+    guard let process = attachedMember(number)?.process, process.state == .learner else { return oracle.revision }
+    return process.tree.revisions.revision
   }
 
   private func leftover() -> String? {
