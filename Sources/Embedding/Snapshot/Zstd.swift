@@ -4,7 +4,7 @@ import CZstd
 
 final class Compressor {
   enum Level: Int32 {
-    /// For a server, whose clients need the CPU. It takes half the time of `standard`, and its output is up to a tenth larger.
+    /// For a server, whose clients need the CPU. Its output is somewhat larger.
     case fast = 1
     /// zstd's default. It is three times as fast as level 6, and its output is a few percent larger.
     case standard = 3

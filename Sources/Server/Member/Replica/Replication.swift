@@ -38,7 +38,7 @@ struct Replication {
   private var paused: UpstreamConnectionID?
   private var setbacks = WatchSetbacks()
   private var hasReconnected = true
-  /// A restore is possible since the store's events or data were last compared, as after an outage.
+  /// Since the last comparison, there has been an outage, or a compaction has removed the events that could show a restore.
   private var mayBeRestored = true
   /// The upstream's compacted revision, if a watch since the last base copy was canceled with it.
   private var upstreamCompacted: UInt64 = 0
@@ -304,9 +304,7 @@ struct Replication {
     guard compacted <= backlog.handed else {
       return .stale(why: "the upstream has compacted its history up to revision \(compacted)")
     }
-    // The compaction has removed the events that would show a restore, however short the break between the watches was.
-    if next > 0, compacted == backlog.handed { mayBeRestored = true }
-    upstreamCompacted = compacted
+    (upstreamCompacted, mayBeRestored) = (compacted, mayBeRestored || (next > 0 && compacted == backlog.handed))
     return .idle
   }
 
