@@ -1,22 +1,29 @@
 """Options, fixtures and scheduling rules for all end-to-end tests."""
 
+import contextlib
 import fcntl
+import itertools
 import os
 import signal
 import tempfile
-from collections.abc import Generator, Iterator
+import textwrap
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 
 import pytest
-from benchrun import Bench
+from bench.benchrun import Bench
 from harness import crashes
 from harness.catalog import DIRECTORY, SCRIPTS
-from harness.certificates import make_certificates
+from harness.certificates import CA, make_certificates
 from harness.clock import Clock
+from harness.launcher import Launcher, launching
+from harness.node import Node
+from harness.ports import Ports
 from harness.released import previous_server
 from harness.servers import new_crashes
 from harness.skips import skip_plugin
-from launcher import Launcher, launching
+from harness.steps import SHARDS, STRIDE, Steps
+from harness.testbed import Testbed
 
 ROOT = DIRECTORY.parents[1]
 SCRIPT_MODULE = DIRECTORY / "test_scripts.py"
@@ -30,12 +37,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--tools", metavar="DIR", default=str(ROOT / ".build-test/release"),
                     help="build with assertions: all four binaries (default: .build-test/release)")
     group.addoption("--scripts", metavar="NAMES", default="",
-                    help="run only these scripts, test modules or test directories, separated by spaces")
-    group.addoption("--list", action="store_true", help="list the names that --scripts accepts, and run nothing")
+                    help="run only these scripts, test modules or directories, separated by spaces")
 
 
 def module_names(path: Path) -> set[str]:
-    """The names that select a test module: its own and those of its subdirectories."""
+    """The names that select a test module: its own and its directory's."""
     return {path.stem, *path.relative_to(DIRECTORY).parts[:-1]}
 
 
@@ -47,21 +53,21 @@ def selected_names(config: pytest.Config) -> set[str]:
     return {Path(name).name.removesuffix(".py") for name in config.getoption("--scripts").split()}
 
 
-def pytest_cmdline_main(config: pytest.Config) -> int | None:
-    if not config.getoption("--list"):
-        return None
-    for script in SCRIPTS:
-        arguments = script.arguments.format(programs=".build/release", tools=".build-test/release")
-        print(f"{script.name:18} {script.description}{' (in `make test`)' if script.smoke else ''}")
-        print(f"{'':18} needs: {script.needs}")
-        print(f"{'':18} {script.path.relative_to(ROOT)} {arguments}")
-    print("\nTest modules and directories:", *sorted(all_module_names()), sep="\n  ")
-    return 0
+def name_listing() -> str:
+    lines = []
+    for directory in sorted({script.directory for script in SCRIPTS} | {path.parent.name for path in DIRECTORY.glob("*/test_*.py")}):
+        lines.append(f"\n{directory}")
+        for script in SCRIPTS:
+            if script.directory == directory:
+                lines.append(f"  {script.name:21} {script.description}{f' (needs {script.needs})' if script.needs else ''}")
+        modules = " ".join(sorted(path.stem for path in (DIRECTORY / directory).glob("test_*.py")))
+        lines += textwrap.wrap(modules, 120, initial_indent="  ", subsequent_indent="  ")
+    return "Name a directory, or a script or test module in it:\n" + "\n".join(lines)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if unknown := selected_names(config) - {script.name for script in SCRIPTS} - all_module_names():
-        raise pytest.UsageError(f"unknown test name: {', '.join(sorted(unknown))}; `make list-end-to-end` lists the names")
+        raise pytest.UsageError(f"unknown test name: {', '.join(sorted(unknown))}\n{name_listing()}")
     config.pluginmanager.register(skip_plugin())
     # The harness turns SIGTERM into SystemExit. pytest would count that as one failed test and continue.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -131,6 +137,54 @@ def bench(tools: Path, programs: Path, tmp_path: Path) -> Bench:
     return Bench(tools, programs, tmp_path)
 
 
+@pytest.fixture
+def ca(tmp_path: Path) -> CA:
+    return CA(tmp_path / "ca")
+
+
+@pytest.fixture(scope="module")
+def module_launcher(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Launcher]:
+    """For servers that the tests of a module share."""
+    with launching(programs, tmp_path_factory.mktemp("shared")) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def module_ca(module_launcher: Launcher) -> CA:
+    return CA(module_launcher.root / "ca")
+
+
+@pytest.fixture
+def ports() -> Iterator[Ports]:
+    with contextlib.closing(Ports()) as reserved:
+        yield reserved
+
+
+@pytest.fixture
+def new_testbed(tools: Path, tmp_path: Path, ports: Ports) -> Callable[[str], Testbed]:
+    """Creates testbeds for a test that needs several. Their members run the build with assertions."""
+    return lambda name: Testbed(Path(tools, "needletail"), tmp_path / name, ports)
+
+
+@pytest.fixture
+def testbed(new_testbed: Callable[[str], Testbed]) -> Iterator[Testbed]:
+    with new_testbed("cluster") as created:
+        yield created
+
+
+@pytest.fixture
+def server(testbed: Testbed) -> Node:
+    """A single-member cluster that is not started, and never gets a peer."""
+    return testbed.single()
+
+
+@pytest.fixture(params=range(SHARDS if STRIDE == 1 else 1), ids=lambda shard: f"shard{shard}" if STRIDE == 1 else "sample")
+def steps(request: pytest.FixtureRequest) -> Steps:
+    if STRIDE == 1:
+        return Steps(itertools.count(1 + request.param, SHARDS), finds_last=False)
+    return Steps(itertools.chain([1, 2], itertools.count(3, STRIDE)), finds_last=True)
+
+
 def runs_alone(item: pytest.Item) -> bool:
     return item.get_closest_marker("alone") is not None
 
@@ -140,10 +194,11 @@ def uses_module_fixture(item: pytest.Item) -> bool:
     return any(definition[-1].scope == "module" for definition in definitions)
 
 
-def script_name(item: pytest.Item) -> str | None:
+def script_names(item: pytest.Item) -> set[str]:
+    """The names that select a script: its own and its directory's. Empty for any other test."""
     if isinstance(item, pytest.Function) and item.path == SCRIPT_MODULE:
-        return item.callspec.id
-    return None
+        return {item.callspec.id, next(script.directory for script in SCRIPTS if script.name == item.callspec.id)}
+    return set()
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -158,12 +213,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if names := selected_names(config):
-        items[:] = [item for item in items if script_name(item) in names or names & module_names(item.path)]
+        items[:] = [item for item in items if names & (script_names(item) | module_names(item.path))]
     # Every worker would otherwise start the servers of a module's fixtures again.
     for item in filter(uses_module_fixture, items):
         item.add_marker(pytest.mark.xdist_group(item.path.stem))
     # The long tests start first, so that no worker is idle at the end. A worker that waits for the exclusive lock is idle too.
-    items.sort(key=lambda item: (runs_alone(item), not script_name(item), not uses_module_fixture(item)))
+    items.sort(key=lambda item: (runs_alone(item), not script_names(item), not uses_module_fixture(item)))
 
 
 # This is the outermost wrapper, so waiting for the lock does not count towards a test's time limit.

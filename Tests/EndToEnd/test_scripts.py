@@ -1,5 +1,6 @@
 """Runs each script of harness/catalog.py as a subprocess."""
 
+import os
 import re
 import subprocess
 import sys
@@ -7,7 +8,7 @@ import tempfile
 import time
 
 import pytest
-from harness.catalog import SCRIPTS
+from harness.catalog import DIRECTORY, SCRIPTS
 from harness.skips import skip_error
 
 TIME_LIMIT_SECONDS = 30 * 60
@@ -20,7 +21,8 @@ def run(command):
     """Returns the exit status and the output. The status is None if the time limit was exceeded."""
     # A pipe would stay open as long as any leaked server runs.
     with tempfile.TemporaryFile("w+", errors="replace") as output:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
+        variables = os.environ | {"PYTHONPATH": str(DIRECTORY)}
+        process = subprocess.Popen(command, env=variables, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
         try:
             status = process.wait(TIME_LIMIT_SECONDS)
         except subprocess.TimeoutExpired:
@@ -53,7 +55,7 @@ def arguments(script, request):
 )
 def test_script(script, request):
     started = time.monotonic()
-    status, output = run([sys.executable, script.path, *arguments(script, request)])
+    status, output = run([sys.executable, "-m", script.module, *arguments(script, request)])
     print(output, end="")
     if status is None:
         pytest.fail(f"{script.name} exceeded its time limit of {TIME_LIMIT_SECONDS} s", pytrace=False)

@@ -1,4 +1,7 @@
-"""The standalone end-to-end scripts that test_scripts.py runs. New tests are pytest functions and need no entry."""
+"""The standalone end-to-end scripts that test_scripts.py runs. New tests are pytest functions and need no entry.
+
+To run one with other options: PYTHONPATH=Tests/EndToEnd .venv-test/bin/python -m storage.kill --help
+"""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,15 +18,20 @@ class Script:
     name: str
     description: str
     arguments: str = SHIPPING
-    needs: str = "-"
+    needs: str = ""
     # The file name without ".py", if it differs from the name.
     file: str = ""
     # Whether `make test` runs it.
     smoke: bool = False
 
     @property
-    def path(self) -> Path:
-        return DIRECTORY / f"{self.file or self.name}.py"
+    def directory(self) -> str:
+        [path] = (path for path in DIRECTORY.glob(f"*/{self.file or self.name}.py") if path.parent.name != "harness")
+        return path.parent.name
+
+    @property
+    def module(self) -> str:
+        return f"{self.directory}.{self.file or self.name}"
 
 
 SCRIPTS = [

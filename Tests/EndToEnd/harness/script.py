@@ -1,4 +1,4 @@
-"""What makes a file of this folder a test: its arguments, its checks, and a last line that counts them."""
+"""What makes a script a test: its arguments, its checks, and a last line that counts them."""
 
 import argparse
 import contextlib

@@ -10,7 +10,7 @@ from collections.abc import Generator
 # Each pattern matches the start of the reason of a pytest or Swift test, or of a script's "check: reason".
 # Limits of the kernel, the container or the user belong here. A missing tool does not: .ci/dependencies must install it.
 ALLOWED_SKIPS = {
-    "`make soak` runs the test": r"NEEDLETAIL_IMAGES is not set",
+    "`make release-check` runs the test": r"NEEDLETAIL_IMAGES is not set",
     "Jepsen's histories have no licence, so a clone lacks them": r"no jepsen-etcd in ",
     "the user is not root": r"needs root$",
     "the kernel lacks the file system, or mounting is denied": r"a full (tmpfs|ext4|xfs|btrfs): cannot be mounted here: mount ",

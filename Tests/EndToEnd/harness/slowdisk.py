@@ -15,5 +15,5 @@ def slow_disk(directory: Path | str) -> dict[str, str]:
 def preloaded(directory: Path | str, name: str) -> dict[str, str]:
     """The variable that preloads the library."""
     library = Path(directory, f"{name}.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).parents[1] / f"{name}.c"], check=True)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name(f"{name}.c")], check=True)
     return {"LD_PRELOAD": str(library)}

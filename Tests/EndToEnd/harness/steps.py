@@ -3,12 +3,14 @@
 strace's own `when=` counts each system call in each thread separately, so it cannot select the n-th step of a process with
 several threads. Here strace delays every step and reports it through a pipe, and the reader counts and kills. On a busy machine
 the kill can hit a later step, which is an equally valid crash.
+
+NEEDLETAIL_KILL_STRIDE kills at the first, the last and every n-th durable step (default: 7; 1 is every step).
 """
 
 import os
 import re
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 
 from .testbed import TIMEOUT, Node, wait_for
 
@@ -20,6 +22,35 @@ CALLS = (
 DELAY_MICROSECONDS = 3000
 # A start has about 60 steps. The limit ends a loop over a member that writes without ever becoming ready.
 STEPS_MAX = 300
+# Odd, so that a sample does not always hit the same call of a repeated write and sync.
+STRIDE = int(os.environ.get("NEEDLETAIL_KILL_STRIDE") or 7)
+# A loop over every step is split into this many tests, which can run in parallel.
+SHARDS = 3
+
+
+class Steps:
+    """The numbers of the durable steps for one test. How many exist is unknown until the test reports one as not reached."""
+
+    def __init__(self, ascending: Iterable[int], finds_last: bool) -> None:
+        self._ascending, self._finds_last = ascending, finds_last
+        self._unreached = 0
+
+    def not_reached(self, step: int) -> None:
+        self._unreached = step
+
+    def __iter__(self) -> Iterator[int]:
+        reached = 0
+        for step in self._ascending:
+            yield step
+            if step == self._unreached:
+                break
+            reached = step
+        # The bisection kills at the last step and at some just before it.
+        while self._finds_last and self._unreached - reached > 1:
+            step = (reached + self._unreached) // 2
+            yield step
+            if step != self._unreached:
+                reached = step
 
 
 def kill_at_step(node: Node, step: int, is_done: Callable[[], object]) -> str | None:

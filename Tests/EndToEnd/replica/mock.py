@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 
 import hpack
-from dropin.calls import SCHEMA, Message
+from harness.calls import SCHEMA, Message
 from harness.goaway import frames
 from harness.grpc import (
     ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame, literal)

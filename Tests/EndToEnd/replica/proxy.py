@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import hpack
-from dropin.calls import SCHEMA, Message
+from harness.calls import SCHEMA, Message
 from harness.goaway import frames
 from harness.grpc import DATA, HEADERS, PREFACE, frame, literal
 from harness.testbed import HOST

@@ -5,15 +5,14 @@ from ssl import SSLContext
 from typing import Any
 
 import pytest
-from dropin.calls import SCHEMA, call
 from harness import OK, UNAVAILABLE
+from harness.calls import SCHEMA, call
 from harness.certificates import CA, LOOPBACK, make_key, openssl
 from harness.grpc import Connection
+from harness.launcher import FAST_ELECTIONS, Launcher
+from harness.launcher import etcd as etcd_program
 from harness.probes import v3_probes
 from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, wait_for
-from launcher import FAST_ELECTIONS, Launcher
-from launcher import etcd as etcd_program
-
 from replica.testbed import ALL, BRIEFLY, KEY, ReplicaTestbed, login_flags, prefix, revision
 
 DENIED = "etcdserver: permission denied"

@@ -4,10 +4,9 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-from dropin.calls import SCHEMA
+from harness.calls import SCHEMA
 from harness.grpc import Connection
 from harness.testbed import TIMEOUT, Node, wait_for
-
 from replica.mock import METHODS, Call, MockUpstream
 from replica.testbed import KEY, ReplicaTestbed
 

@@ -1,9 +1,8 @@
 """A replica behind etcd's gRPC proxy, which caches reads and merges watches."""
 
-from dropin.calls import call, start
+from harness.calls import call, start
 from harness.grpc import Connection
 from harness.testbed import TIMEOUT, Node, wait_for
-
 from replica.testbed import ALL, KEY, ReplicaTestbed, Watch, assert_same_keys, compact, current_revision, revision, writing
 
 

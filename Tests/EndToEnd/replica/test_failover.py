@@ -7,14 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from dropin.calls import SCHEMA
 from harness import OK, UNAVAILABLE
+from harness.calls import SCHEMA
 from harness.certificates import CA
 from harness.goaway import GoAwayProxy
 from harness.grpc import Connection
 from harness.node import run
 from harness.testbed import TIMEOUT, Node, during, leader_first, wait_for
-
 from replica.proxy import everything
 from replica.testbed import (
     BRIEFLY, KEY, REQUIRES_LEADER, ReplicaTestbed, assert_same_keys, compact, current_revision, fill, frozen, grant, revision)

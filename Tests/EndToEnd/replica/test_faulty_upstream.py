@@ -5,11 +5,10 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from dropin.calls import SCHEMA, Message, call
 from harness import message
+from harness.calls import SCHEMA, Message, call
 from harness.grpc import Connection
 from harness.testbed import wait_for
-
 from replica.mock import CLUSTER_ID, DELETE, Fault, MockUpstream, encode, framed
 from replica.testbed import ALL, FIRST_COPY_DISTANCE, KEY, Replica, ReplicaTestbed
 

@@ -6,12 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from dropin.calls import SCHEMA, Message
 from harness import OK, Client
+from harness.calls import SCHEMA, Message
 from harness.grpc import Connection
 from harness.testbed import TIMEOUT, Node, wait_for
 from harness.web import exchange
-
 from replica.testbed import ReplicaTestbed, current_revision, grant, prefix
 
 KEEP_ALIVE = "Lease.LeaseKeepAlive"

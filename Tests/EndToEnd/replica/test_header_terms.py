@@ -1,9 +1,8 @@
 """A replica's headers have the term of the latest probe whose revision it has applied."""
 
+from harness.procedures import transfer_leadership
+from harness.terms import assert_one_term, assert_reach_current_term, current_term, header_terms, term, write_keys
 from harness.testbed import wait_for
-from safety.procedures import transfer_leadership
-from safety.terms import assert_one_term, assert_reach_current_term, current_term, header_terms, term, write_keys
-
 from replica.proxy import watch_events
 from replica.testbed import KEY, ReplicaTestbed
 

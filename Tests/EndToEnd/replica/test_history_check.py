@@ -5,9 +5,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from dropin.calls import Message
+from harness.calls import Message
 from harness.testbed import Node, during, wait_for
-
 from replica.mock import MockUpstream
 from replica.proxy import watch_events
 from replica.testbed import (

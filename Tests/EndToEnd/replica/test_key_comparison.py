@@ -7,11 +7,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from dropin.calls import Message
+from harness.calls import Message
 from harness.goaway import GoAwayProxy
 from harness.servers import environment
 from harness.testbed import TIMEOUT, Node, during, wait_for
-
 from replica.testbed import (
     BRIEFLY, KEY, Replica, ReplicaTestbed, assert_same_keys, commit, compact, current_revision, delete, fill, frozen, put, revision)
 

@@ -2,9 +2,8 @@
 
 from contextlib import closing
 
+from harness.locks import CAMPAIGN, LOCK, LOST, errors_after_lost_turn, keys_kept_after_failover
 from harness.testbed import Node, wait_for
-from safety.locks import CAMPAIGN, LOCK, LOST, errors_after_lost_turn, keys_kept_after_failover
-
 from replica.proxy import WithholdingProxy, watch_events
 from replica.testbed import ReplicaTestbed
 

@@ -6,11 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness.launcher import Launcher
 from harness.probes import v3_probes
 from harness.servers import pip_etcd
 from harness.testbed import HOST, TIMEOUT, Node, during, wait_for
-from launcher import Launcher
-
 from replica.testbed import KEY, ReplicaTestbed, compact, current_revision, grant, revision
 
 FAILED_PRECONDITION = 9

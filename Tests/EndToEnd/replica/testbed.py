@@ -10,13 +10,12 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-import launcher
-from dropin.calls import SCHEMA, Message
+from harness import launcher
 from harness import Client, Process, prefix_end
+from harness.calls import SCHEMA, Message
 from harness.grpc import Connection
 from harness.ports import Ports
 from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, Response, Testbed, copy_directory, wait_for
-
 from replica.proxy import WithholdingProxy
 
 KEY = b"key"

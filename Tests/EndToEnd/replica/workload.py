@@ -13,9 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from dropin.calls import Message
+from harness.calls import Message
 from harness.testbed import Node, wait_for
-
 from replica.testbed import grant, revision
 
 KEYS = [b"/w/%d" % number for number in range(3)]

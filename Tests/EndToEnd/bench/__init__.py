@@ -1,0 +1,1 @@
+"""needletail-bench, its reports, and the published figures."""

@@ -1,0 +1,1 @@
+"""Several members: elections, membership, partitions, recovery and upgrades."""

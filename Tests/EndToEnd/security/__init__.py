@@ -1,0 +1,1 @@
+"""TLS, authentication, and limits on what a client may cost."""

@@ -1,0 +1,1 @@
+"""The manual, the packaging, the build's scripts and the harness itself."""
