@@ -1,4 +1,4 @@
-"""Measures the published figures, stores the results in perf/results, and rewrites the figure blocks of README.md and docs/."""
+"""Measures the published figures, stores the results in perf/results, and rewrites the figure blocks of README.md, docs/ and perf/results/README.md."""
 
 import argparse
 import difflib
@@ -14,6 +14,15 @@ from .tables import TABLES
 
 FIGURES = TABLES | {"headline": headline}
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
+# The tables that the manual only links to.
+OTHER_TABLES = "perf/results/README.md"
+
+
+def pages() -> list[Path]:
+    """Like the picture, the page of the other tables is rendered only if another page refers to it."""
+    manual = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+    is_linked = any(OTHER_TABLES in page.read_text(encoding="utf-8") for page in manual)
+    return [*manual, ROOT / OTHER_TABLES] if is_linked else manual
 
 
 def render(check: bool) -> list[str]:
@@ -38,7 +47,7 @@ def render(check: bool) -> list[str]:
         elif new != old:
             path.write_text(new, encoding="utf-8")
 
-    for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]:
+    for page in pages():
         name, old = str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")
         new, count = BLOCK.subn(block, old)
         if count != len(re.findall(r"^<!-- figure", old, re.M)):
