@@ -1,6 +1,5 @@
 """Options, fixtures and scheduling rules for all end-to-end tests."""
 
-import contextlib
 import fcntl
 import itertools
 import os
@@ -18,7 +17,6 @@ from harness.certificates import CA, make_certificates
 from harness.clock import Clock
 from harness.launcher import Launcher, launching
 from harness.node import Node
-from harness.ports import Ports
 from harness.released import previous_server
 from harness.servers import new_crashes
 from harness.skips import skip_plugin
@@ -155,15 +153,9 @@ def module_ca(module_launcher: Launcher) -> CA:
 
 
 @pytest.fixture
-def ports() -> Iterator[Ports]:
-    with contextlib.closing(Ports()) as reserved:
-        yield reserved
-
-
-@pytest.fixture
-def new_testbed(tools: Path, tmp_path: Path, ports: Ports) -> Callable[[str], Testbed]:
+def new_testbed(tools: Path, tmp_path: Path) -> Callable[[str], Testbed]:
     """Creates testbeds for a test that needs several. Their members run the build with assertions."""
-    return lambda name: Testbed(Path(tools, "needletail"), tmp_path / name, ports)
+    return lambda name: Testbed(Path(tools, "needletail"), tmp_path / name)
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """What a member has acknowledged is visible there, survives a crash, and is in an offline backup or reported as missing."""
 
 import pytest
+from harness import free_port
 from harness.procedures import ALLOW_INCOMPLETE, FORCE, back_up, read_from_snapshot
 from harness.testbed import HOST, NO_RECONFIG_CHECK, STABLE_ELECTION_TIMEOUT, Node, Testbed, wait_for
 
@@ -14,7 +15,7 @@ def leader_and_lagging_follower(testbed: Testbed) -> tuple[Node, Node]:
 
 
 def add_unstarted_learner(testbed: Testbed, through: Node) -> str:
-    url = f"http://{HOST}:{testbed.ports.reserve()}"
+    url = f"http://{HOST}:{free_port()}"
     if not through.retry("cluster/member/add", {"peerURLs": [url], "isLearner": True}, done="already exists"):
         # The attempt that took effect was not acknowledged, so it promises nothing.
         through.members()

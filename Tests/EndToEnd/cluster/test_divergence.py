@@ -2,7 +2,6 @@
 
 import json
 import struct
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +9,6 @@ import pytest
 from harness.calls import SCHEMA, start, watch_response
 from harness.grpc import Connection
 from harness.node import run
-from harness.ports import Ports
 from harness.procedures import (
     ALLOW_INCOMPLETE, FORCE, NO_BUMP, back_up, ctl, database, disconnect, endpoint_flags, read_from_snapshot, remove_database, restore,
     save_snapshot, transfer_leadership, write_everywhere)
@@ -42,7 +40,7 @@ SERVING = b"\x08\x01"
 def snapshots(tools: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("snapshots")
     for name, values in HISTORIES.items():
-        with closing(Ports()) as ports, Testbed(tools / "needletail", folder / "source", ports) as testbed:
+        with Testbed(tools / "needletail", folder / "source") as testbed:
             node = testbed.single().start().ready()
             for value in values:
                 assert node.put(KEY, value, timeout=120)

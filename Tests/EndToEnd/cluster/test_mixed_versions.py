@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness import free_port
 from harness.native import Client
 from harness.procedures import (
     ALLOW_INCOMPLETE, FORCE, add_voter, agreed_history, back_up, database, remove_database, restart_as, start_slow_rescue,
@@ -157,7 +158,7 @@ def test_leader_serves_other_release(testbed: Testbed, previous_release: Path, l
 
     with writing(testbed, root) as acknowledged:
         serve_under(leader, nodes, acknowledged, root)
-        unused_url = f"http://{HOST}:{testbed.ports.reserve()}"
+        unused_url = f"http://{HOST}:{free_port()}"
         assert_root_only("cluster/member/add", {"peerURLs": [unused_url], "isLearner": True})
         joiner = testbed.add(follower, learner=True, token=root)
         joiner.program = other

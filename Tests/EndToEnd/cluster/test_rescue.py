@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from harness import free_port
 from harness.certificates import CA, LOOPBACK
 from harness.node import run
 from harness.procedures import (
@@ -63,7 +64,7 @@ def test_rescue_uses_current_peer_urls(testbed: Testbed, scheme: str) -> None:
         authority = CA(testbed.folder / "ca")
         testbed.flags += authority.peer_flags(authority.issue("peer", LOOPBACK))
     nodes = testbed.plan(3)
-    urls = {node: f"{scheme}://{HOST}:{testbed.ports.reserve()}" for node in nodes}
+    urls = {node: f"{scheme}://{HOST}:{free_port()}" for node in nodes}
     for node in nodes:
         node.flags.append(f"--listen-peer-urls=http://{HOST}:{node.peer_port},{urls[node]}")
     testbed.start(nodes)

@@ -2,13 +2,12 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from harness import OK, wait_for
 from harness.frontends import FRONTENDS, Connect, Counts, OverGRPC, each_frontend, wait_for_in_flight
-from harness.ports import Ports
 from harness.testbed import Node, Testbed, leader_first
 
 KEY = {"key": b"key"}
@@ -18,7 +17,7 @@ REQUESTS = {"KV.Range": KEY, "KV.Txn": {"success": [{"request_range": KEY}]}, "K
 
 @pytest.fixture(scope="module")
 def cluster(tools: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Testbed]:
-    with closing(Ports()) as ports, Testbed(tools / "needletail", tmp_path_factory.mktemp("calls") / "members", ports) as testbed:
+    with Testbed(tools / "needletail", tmp_path_factory.mktemp("calls") / "members") as testbed:
         testbed.flags.append("--metrics=extensive")
         testbed.bootstrap(3)
         yield testbed

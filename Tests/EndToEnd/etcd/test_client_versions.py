@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import hpack
@@ -14,7 +13,6 @@ from harness.frontends import Counts, OverHTTP, OverNative
 from harness.grpc import Connection
 from harness.launcher import Launcher
 from harness.node import Node
-from harness.ports import Ports
 from harness.testbed import Testbed
 
 FAILED_PRECONDITION = 9
@@ -40,7 +38,7 @@ class Client(Connection):
 @pytest.fixture(scope="module")
 def members(tools: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
     """A learner and its leader."""
-    with closing(Ports()) as ports, Testbed(tools / "needletail", tmp_path_factory.mktemp("versions") / "cluster", ports) as testbed:
+    with Testbed(tools / "needletail", tmp_path_factory.mktemp("versions") / "cluster") as testbed:
         [leader] = testbed.bootstrap(1)
         node = testbed.add(leader, learner=True).start()
         wait_for("the learner", lambda: node.call("kv/put", {"key": b"key"}).error == NOT_FOR_LEARNERS)

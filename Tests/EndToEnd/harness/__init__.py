@@ -7,10 +7,11 @@ from .native import (
     ALARM, ANSWER, COMPACT, DELETE_RANGE, HASH_KV, HEADER, HEALTH, INVALID_ARGUMENT, LEASE_GRANT, LEASE_REVOKE,
     LEASE_TIME_TO_LIVE, OK, PREFACE, PUT, RANGE, RESOURCE_EXHAUSTED, UNAVAILABLE, UNIMPLEMENTED, WATCH, Client, Failure,
     StatusError, fields, message, prefix_end, put_request, revision_of)
+from .ports import free_port
 from .protobuf import read_varint, varint
 from .script import (
     Report, add_peer, add_seed, add_server, main, main_beside_etcd, optional_packages, skip_script)
-from .servers import Process, Programs, Server, free_port
+from .servers import Process, Programs, Server
 from .waiting import eventually, wait_for
 
 __all__ = [

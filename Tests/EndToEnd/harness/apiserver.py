@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from .native import Failure
-from .servers import Process, free_port
+from .ports import free_port
+from .servers import Process
 from .waiting import eventually
 
 Json = dict[str, Any]

@@ -12,7 +12,8 @@ from contextlib import closing
 
 from .hosts import Host
 from .native import HASH_KV, STATUS, Client, Failure, StatusError, fields, message, revision_of
-from .servers import Process, Server, free_port
+from .ports import free_port
+from .servers import Process, Server
 from .waiting import eventually, retrying
 from .web import find_metric
 

@@ -2,13 +2,12 @@
 
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 from .clock import Clock
 from .node import DEFAULT_PEER_URL, Node, check_databases, run
-from .ports import Ports
 from .servers import debian_etcd
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
@@ -32,7 +31,6 @@ def setting(source: str, name: str, value: str) -> tuple[list[str], dict[str, An
 class Launcher:
     def __init__(self, programs: Path, root: Path, cleanup: ExitStack, clock: Clock | None = None) -> None:
         self.programs, self.root, self.cleanup, self.clock = programs, root, cleanup, clock
-        self.ports = cleanup.enter_context(closing(Ports()))
         self.nodes: list[Node] = []
         # The working directory of every process.
         self.directory = root / "work"
@@ -40,7 +38,7 @@ class Launcher:
 
     def node(self, name: str = "a", scheme: str = "http", peer_scheme: str = "http") -> Node:
         """A single member that is not started; one that gets peers comes from `cluster`. Its output is stored outside `directory`."""
-        node = Node(self.programs / "needletail", self.root, name, self.ports, scheme=scheme, peer_scheme=peer_scheme)
+        node = Node(self.programs / "needletail", self.root, name, scheme=scheme, peer_scheme=peer_scheme)
         node.cwd, node.directory = self.directory, str(self.directory / f"{name}.data")
         if not self.nodes and peer_scheme == "http":
             node.peer_url = DEFAULT_PEER_URL

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from .clusters import Relay
-from .ports import Ports
+from .ports import free_port
 from .servers import Process, environment
 from .waiting import TIMEOUT, eventually, wait_for
 from .web import HOST, NO_RESPONSE, exchange, find_metric
@@ -76,12 +76,11 @@ class Node(Process):
     peer_url = Setting("initial-advertise-peer-urls")
 
     def __init__(
-        self, program: Path, folder: Path, name: str, ports: Ports, flags: Sequence[str] = (), scheme: str = "http",
-        peer_scheme: str = "http",
+        self, program: Path, folder: Path, name: str, flags: Sequence[str] = (), scheme: str = "http", peer_scheme: str = "http",
     ) -> None:
         super().__init__(str(folder / f"{name}.log"))
         self.program, self.folder, self.cwd = program, folder, folder
-        self.port, self.peer_port = ports.reserve(), ports.reserve()
+        self.port, self.peer_port = free_port(), free_port()
         self.url, peer_url = f"{scheme}://{HOST}:{self.port}", f"{peer_scheme}://{HOST}:{self.peer_port}"
         # The command line has the settings, the bootstrap flags and the flags, in this order.
         self.settings = {

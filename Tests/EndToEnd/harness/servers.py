@@ -1,15 +1,11 @@
 """The programs as running processes: Needletail and etcd on free ports of this machine. None outlives its script."""
 
 import atexit
-import collections
-import errno
 import glob
 import http.client
 import os
-import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -17,42 +13,12 @@ from collections.abc import Sequence
 
 from . import crashes
 from .native import Client, Failure
+from .ports import free_port
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
 VENV = os.path.join(ROOT, ".venv-test")
-# Below those that the system gives to connections: one of them could take a port before its server does.
-PORTS = range(22_000, 32_000)
-# A long run draws ports without end, so only the latest stay reserved.
-RESERVATIONS_MAX = 200
 # The request timeout is 5 s plus two election timeouts, and a single member holds no election. The minimum lease TTL becomes 45 s.
 LONG_REQUEST_TIMEOUT = ["--election-timeout=30000"]
-
-reservations: collections.deque[int] = collections.deque()
-
-
-def reserve_port(port: int) -> bool:
-    """Keeps concurrent tests from drawing the port while its server is down. ports.py describes the mechanism."""
-    with socket.socket(socket.AF_UNIX) as lock, socket.socket() as probe:
-        try:
-            lock.bind(f"\0needletail-test-port-{port}")
-            probe.bind(("127.0.0.1", port))
-        except OSError as error:
-            if error.errno != errno.EADDRINUSE:
-                raise
-            return False
-        reservations.append(lock.detach())
-    if len(reservations) > RESERVATIONS_MAX:
-        os.close(reservations.popleft())
-    return True
-
-
-def free_port() -> int:
-    # Drawn by the system's generator: scripts run side by side, and copies of one process must not draw the same.
-    draw = random.SystemRandom()
-    while True:
-        port = draw.choice(PORTS)
-        if reserve_port(port):
-            return port
 
 
 def ctl_timeouts(arguments: Sequence[str] = ()) -> list[str]:

@@ -9,10 +9,9 @@ import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from .node import DEFAULT_PEER_URL, PASSWORD, Node, Response, check_databases, to_json
-from .ports import Ports
 from .waiting import TIMEOUT, wait_for
 from .web import HOST
 
@@ -47,14 +46,14 @@ class Testbed:
 
     __test__ = False  # pytest would collect the class because of its name.
 
-    def __init__(self, program: Path, folder: Path, ports: Ports) -> None:
-        self.program, self.folder, self.ports = program, folder, ports
+    def __init__(self, program: Path, folder: Path) -> None:
+        self.program, self.folder = program, folder
         self.nodes: list[Node] = []
         self.flags = ["--reactors=1", "--bcrypt-cost=4"]
         self.election_timeout = 0.5
         folder.mkdir(parents=True)
 
-    def __enter__(self) -> "Testbed":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -70,7 +69,7 @@ class Testbed:
         """A member that is not started. Without bootstrap flags it is a single-member cluster."""
         timeout_ms = round(self.election_timeout * 1000)
         flags = [*self.flags, f"--election-timeout={timeout_ms}", f"--heartbeat-interval={timeout_ms // 10}"]
-        node = Node(program or self.program, self.folder, f"m{len(self.nodes) + 1}", self.ports, flags)
+        node = Node(program or self.program, self.folder, f"m{len(self.nodes) + 1}", flags)
         node.peer_url = f"http://{HOST}:{node.relay.port}"
         self.nodes.append(node)
         return node

@@ -1,11 +1,9 @@
 """Fixtures of the replica's tests."""
 
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
-from harness.ports import Ports
 from harness.testbed import Node
 
 from replica.testbed import ReplicaTestbed
@@ -13,7 +11,7 @@ from replica.testbed import ReplicaTestbed
 
 @pytest.fixture
 def testbed(tools: Path, tmp_path: Path) -> Iterator[ReplicaTestbed]:
-    with closing(Ports()) as ports, (created := ReplicaTestbed(tools / "needletail", tmp_path / "servers", ports)), created.cleanup:
+    with ReplicaTestbed(tools / "needletail", tmp_path / "servers") as created, created.cleanup:
         yield created
 
 

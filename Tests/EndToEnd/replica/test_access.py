@@ -5,7 +5,7 @@ from ssl import SSLContext
 from typing import Any
 
 import pytest
-from harness import OK, UNAVAILABLE
+from harness import OK, UNAVAILABLE, free_port
 from harness.calls import SCHEMA, call
 from harness.certificates import CA, LOOPBACK, make_key, openssl
 from harness.grpc import Connection
@@ -43,7 +43,7 @@ def assert_gets_nothing(testbed: ReplicaTestbed, replica: Node, token: str) -> N
 
 def assert_anonymous_gets_nothing(testbed: ReplicaTestbed, replica: Node) -> None:
     """Tries every RPC on every frontend."""
-    probes = [probe for probe in v3_probes(f"http://{HOST}:{testbed.ports.reserve()}") if probe.needs_credentials]
+    probes = [probe for probe in v3_probes(f"http://{HOST}:{free_port()}") if probe.needs_credentials]
     outcomes = {probe.name: probe.run(replica.port) for probe in probes}
     assert not {name: outcome for name, outcome in outcomes.items()
                 if not outcome.is_denied and "not supported on a replica" not in outcome.text}
@@ -245,7 +245,7 @@ def test_client_certificate_forbids_a_plaintext_listener(launcher: Launcher) -> 
     ca = CA(launcher.root / "ca")
     pair, upstream = ca.issue("replica", LOOPBACK), launcher.node("upstream", scheme="https")
     replica = launcher.replica([upstream], scheme="https")
-    replica.settings["listen-client-urls"] += f",http://{HOST}:{launcher.ports.reserve()}"
+    replica.settings["listen-client-urls"] += f",http://{HOST}:{free_port()}"
     replica.start(*pair.flags(), f"--trusted-ca-file={ca.certificate}", "--client-cert-auth", *pair.flags("replica-"))
     assert replica.wait(TIMEOUT) == 1 and "TLS on every client URL" in replica.output()
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from harness import OK, UNAVAILABLE
+from harness import OK, UNAVAILABLE, free_port
 from harness.calls import SCHEMA
 from harness.certificates import CA
 from harness.goaway import GoAwayProxy
@@ -64,7 +64,7 @@ def test_each_address_of_a_name_is_an_endpoint(testbed: ReplicaTestbed) -> None:
     wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-ec", 'mount --no-mtab --bind "$0" /etc/hosts; exec "$@"', str(hosts)]
     if (attempt := run(*wrapper, "true")).returncode:
         pytest.skip(f"cannot create a mount namespace: {attempt.stderr.strip()}")
-    ca, port, members = CA(testbed.folder / "ca"), testbed.ports.reserve(), testbed.plan(3)
+    ca, port, members = CA(testbed.folder / "ca"), free_port(), testbed.plan(3)
     serving = ca.issue("upstream", "subjectAltName=DNS:upstream.test").flags()
     for member, address in zip(members, addresses):
         member.settings["listen-client-urls"] += f",https://{address}:{port}"

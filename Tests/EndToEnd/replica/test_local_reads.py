@@ -24,7 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness import eventually
+from harness import eventually, free_port
 from harness.clusters import Relay
 from harness.launcher import FAST_ELECTIONS, etcd
 from harness.servers import ROOT
@@ -87,7 +87,7 @@ def becomes(store, expected):
     (["--replica-of={url}", SHARED, "--local-reads-group=no such group"], "there is no group named"),
 ])
 def test_invalid_flags(launcher, flags, message):
-    node = replica_of(launcher, launcher.ports.reserve())
+    node = replica_of(launcher, free_port())
     url = node.settings.pop("replica-of")
     assert node.start(*(flag.format(url=url) for flag in flags)).exit_status() and message in node.output()
 

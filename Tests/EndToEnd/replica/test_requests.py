@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness import free_port
 from harness.launcher import Launcher
 from harness.probes import v3_probes
 from harness.servers import pip_etcd
@@ -82,7 +83,7 @@ def test_identity(testbed: ReplicaTestbed, needletail: Node) -> None:
 
 def test_administration_is_rejected_on_every_frontend(testbed: ReplicaTestbed, needletail: Node) -> None:
     replica = testbed.replica(needletail.port)
-    probes = [probe for probe in v3_probes(f"http://{HOST}:{testbed.ports.reserve()}")
+    probes = [probe for probe in v3_probes(f"http://{HOST}:{free_port()}")
               if "Alarm deactivate" in probe.name or not any(f" {name}" in probe.name for name in SUPPORTED)]
     assert len(probes) > 60
     outcomes = {probe.name: probe.run(replica.port) for probe in probes}

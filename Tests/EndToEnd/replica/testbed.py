@@ -10,11 +10,10 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness import launcher
+from harness import free_port, launcher
 from harness import Client, Process, prefix_end
 from harness.calls import SCHEMA, Message
 from harness.grpc import Connection
-from harness.ports import Ports
 from harness.testbed import HOST, PASSWORD, TIMEOUT, Node, Response, Testbed, copy_directory, wait_for
 from replica.proxy import WithholdingProxy
 
@@ -215,8 +214,8 @@ class Watch:
 
 
 class ReplicaTestbed(Testbed):
-    def __init__(self, program: Path, folder: Path, ports: Ports) -> None:
-        super().__init__(program, folder, ports)
+    def __init__(self, program: Path, folder: Path) -> None:
+        super().__init__(program, folder)
         self.cleanup = ExitStack()
 
     def upstream(self, kind: str, *flags: str) -> Node:
@@ -239,7 +238,7 @@ class ReplicaTestbed(Testbed):
 
     def etcd_proxy(self, upstream: Node) -> str:
         """Starts etcd's gRPC proxy, and returns its URL."""
-        address, proxy = f"{HOST}:{self.ports.reserve()}", Process(str(self.folder / "proxy.log"))
+        address, proxy = f"{HOST}:{free_port()}", Process(str(self.folder / "proxy.log"))
         proxy.launch([launcher.etcd(), "grpc-proxy", "start", f"--endpoints={upstream.url}", f"--listen-addr={address}",
                       f"--advertise-client-url={address}"], cwd=self.folder)
         self.cleanup.callback(proxy.kill)
@@ -247,7 +246,7 @@ class ReplicaTestbed(Testbed):
 
     def plan_replica(self, upstream_port: int, user: str = "") -> Replica:
         """A replica that is not started."""
-        node = Replica(self.program, self.folder, f"r{len(self.nodes) + 1}", self.ports, self.flags)
+        node = Replica(self.program, self.folder, f"r{len(self.nodes) + 1}", self.flags)
         node.relay.target = upstream_port
         node.replicate(f"http://{HOST}:{node.relay.port}")
         if user:

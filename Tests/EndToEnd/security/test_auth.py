@@ -7,6 +7,7 @@ from concurrent import futures
 from typing import Any
 
 import pytest
+from harness import free_port
 from harness.probes import ELECTION, KEY, LEASE, USER, Outcome, Probe, all_probes, first_line
 from harness.testbed import HOST, NO_RECONFIG_CHECK, Node, Testbed, during, wait_for
 
@@ -16,7 +17,7 @@ EXPOSURE_SECONDS = 2
 
 @pytest.fixture
 def unused_peer_url(testbed: Testbed) -> str:
-    return f"http://{HOST}:{testbed.ports.reserve()}"
+    return f"http://{HOST}:{free_port()}"
 
 
 def store_private_data(node: Node) -> None:

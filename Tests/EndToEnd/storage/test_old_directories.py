@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from harness.disks import resize, small_disk
 from harness.node import run
+from harness.ports import claim_port
 from harness.procedures import agreed_history, assert_exits_with, database, write_everywhere
 from harness.released import RELEASED, contents, expected, extract, history, unpack
 from harness.steps import Steps, kill_at_step
@@ -148,7 +149,7 @@ def stored_cluster(testbed: Testbed, version: str, first: str = "m1") -> list[No
     """Its members, not started."""
     nodes = [testbed.node() for _ in range(3)]
     for node, name, url in zip(nodes, [first, "m2", "m3"], expected(version, "cluster")["peer_urls"], strict=True):
-        testbed.ports.claim(int(url.rpartition(":")[2]))
+        node.cleanup.enter_context(claim_port(int(url.rpartition(":")[2])))
         node.peer_url = node.settings["listen-peer-urls"] = url
         unpack(version, name, node.data)
     for node in nodes:

@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,7 +21,6 @@ from harness.frontends import (
     each_binary_frontend, each_frontend, wait_for_in_flight)
 from harness.launcher import Launcher, launching
 from harness.node import Node
-from harness.ports import Ports
 from harness.reading import KIB, MIB, Native, each_reactor, random_values, start
 from harness.servers import LONG_REQUEST_TIMEOUT
 from harness.testbed import STABLE_ELECTION_TIMEOUT, TIMEOUT, Testbed, during
@@ -384,7 +383,7 @@ def test_range_that_waited_on_a_follower_sees_an_earlier_write(
 ) -> None:
     for name, value in clock.variables.items():
         monkeypatch.setenv(name, value)
-    testbed = stack.enter_context(Testbed(tools / "needletail", tmp_path / "members", stack.enter_context(closing(Ports()))))
+    testbed = stack.enter_context(Testbed(tools / "needletail", tmp_path / "members"))
     testbed.election_timeout = STABLE_ELECTION_TIMEOUT
     leader, follower, _ = testbed.bootstrap(3)
     fill(leader)

@@ -18,7 +18,7 @@ import urllib.error
 import urllib.request
 
 from harness import Failure, Process, Server, free_port, main
-from harness.servers import ROOT, environment, reserve_port
+from harness.servers import ROOT, environment
 from harness.testbed import wait_for
 
 PAGES = sorted(
@@ -157,14 +157,6 @@ def check_pages(report, name, find_problems, pages=PAGES):
 # Commands
 
 
-def free_range():
-    """The first of as many consecutive free ports as PORTS has."""
-    while True:
-        first = free_port()
-        if all(reserve_port(port) for port in range(first + 1, first + len(PORTS))):
-            return first
-
-
 def stop_group(shell):
     """Stops the shell and its descendants. SIGTERM comes first, because `needletail cluster` must stop its members."""
     with contextlib.suppress(ProcessLookupError):
@@ -186,7 +178,7 @@ def run_page(report, binaries, folder, page):
     os.makedirs(os.path.join(place, ".build"))
     os.mkdir(os.path.join(place, "fast"))
     os.symlink(binaries, os.path.join(place, ".build", "release"))
-    port = free_range()
+    port = free_port(len(PORTS))
     ports = {str(old): str(port + offset) for offset, old in enumerate(PORTS)}
     commands = re.sub(r"\b\d{4}\b", lambda found: ports.get(found[0], found[0]), commands)
     commands = commands.replace("/mnt/fast", os.path.join(place, "fast"))

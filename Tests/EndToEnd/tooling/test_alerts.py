@@ -5,15 +5,14 @@ import re
 import shutil
 import subprocess
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
 import yaml
-from harness import Process
-from harness.ports import Ports
+from harness import Process, free_port
 from harness.servers import ROOT
 from harness.testbed import HOST, STABLE_ELECTION_TIMEOUT, TIMEOUT, wait_for
 from harness.web import NO_RESPONSE, exchange
@@ -135,11 +134,11 @@ class Prometheus(Process):
 def prometheus(tools, tmp_path_factory):
     installed("prometheus")
     folder = tmp_path_factory.mktemp("alerts")
-    with closing(Ports()) as ports, ReplicaTestbed(tools / "needletail", folder / "servers", ports) as testbed:
+    with ReplicaTestbed(tools / "needletail", folder / "servers") as testbed:
         testbed.election_timeout = STABLE_ELECTION_TIMEOUT
         members = testbed.bootstrap(3)
         replica = testbed.replica_of(*(member.url for member in members))
-        with Prometheus(folder, ports.reserve(), members, replica) as started:
+        with Prometheus(folder, free_port(), members, replica) as started:
             wait_for("Prometheus to start", started.is_ready, pause=0.2)
             started.wait_for_traffic()
             yield started

@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,6 @@ from harness.catalog import DIRECTORY
 from harness.faults import Faults
 from harness.launcher import Launcher
 from harness.node import Node, run
-from harness.ports import Ports
 from replica.testbed import ReplicaTestbed
 
 # Without the backtracer, a crash leaves only an exit status.
@@ -38,7 +36,7 @@ def corrupt(node: Node) -> None:
 
 @pytest.fixture
 def testbed(programs: Path, tmp_path: Path) -> Iterator[ReplicaTestbed]:
-    with closing(Ports()) as ports, ReplicaTestbed(programs / "needletail", tmp_path / "servers", ports) as created:
+    with ReplicaTestbed(programs / "needletail", tmp_path / "servers") as created:
         yield created
 
 
