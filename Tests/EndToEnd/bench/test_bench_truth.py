@@ -9,7 +9,7 @@ import pytest
 from bench.benchrun import Bench, Run
 from bench.test_bench_servers import PROTOCOLS
 from harness.launcher import launching
-from harness.relay import DelayRelay
+from harness.relay import Relay
 from harness.users import Caller
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]
@@ -17,16 +17,16 @@ PERCENTILES = [50, 99, 99.9]
 
 
 @pytest.fixture
-def relay(programs: Path, tmp_path: Path) -> Iterator[DelayRelay]:
+def relay(programs: Path, tmp_path: Path) -> Iterator[Relay]:
     with launching(programs, tmp_path) as launcher:
         node = launcher.node().start().ready()
         for number in range(20):
             Caller(node.port).do("kv/put", key=b"app/%d" % number, value=b"value")
-        with closing(DelayRelay(node.port)) as relay:
+        with closing(Relay(node.port)) as relay:
             yield relay
 
 
-def measure(bench: Bench, relay: DelayRelay, flags: str, protocol: str = "etcd") -> Run:
+def measure(bench: Bench, relay: Relay, flags: str, protocol: str = "etcd") -> Run:
     return bench.server(f"--target 127.0.0.1:{relay.port} --protocol {protocol} --existing --prefix app/ {flags}")
 
 
@@ -42,47 +42,47 @@ def check_report(bench: Bench, run: Run, injected: list[float]) -> None:
 
 
 @pytest.mark.parametrize("load", ["--loads 8x128 --rates 1k", "--loads 4x128"], ids=["open", "closed"])
-def test_constant_delay(bench: Bench, relay: DelayRelay, load: str) -> None:
+def test_constant_delay(bench: Bench, relay: Relay, load: str) -> None:
     # A busy machine adds about 25 ms to p99.9, which must fit in the tolerance.
-    relay.delay = 0.5
-    check_report(bench, measure(bench, relay, f"{load} --seconds 12", "native"), [relay.delay] * 3)
+    relay.response_delay = 0.5
+    check_report(bench, measure(bench, relay, f"{load} --seconds 12", "native"), [relay.response_delay] * 3)
 
 
-def test_stall_in_one_repetition(bench: Bench, relay: DelayRelay) -> None:
-    relay.delay, stall, seconds = 0.05, 0.8, 3 * 6
+def test_stall_in_one_repetition(bench: Bench, relay: Relay) -> None:
+    relay.response_delay, stall, seconds = 0.05, 0.8, 3 * 6
     relay.stall(after=5, seconds=stall)
     # Fewer requests fit in flight than are due during the stall, so the others count only if latency starts when a request is due.
     run = measure(bench, relay, "--loads 4x128 --rates 1k --seconds 6 --reps 3")
     assert sorted(row["max_ns"] > stall * 1e9 for row in run.rows) == [False, False, True]
     # The slowest 1% of requests were due in the first 1% of `seconds` after the stall began.
-    tail = [relay.delay + stall - seconds * (1 - percentile / 100) for percentile in PERCENTILES[1:]]
-    check_report(bench, run, [relay.delay, *tail])
+    tail = [relay.response_delay + stall - seconds * (1 - percentile / 100) for percentile in PERCENTILES[1:]]
+    check_report(bench, run, [relay.response_delay, *tail])
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_distant_server_is_not_saturated(bench: Bench, relay: DelayRelay, protocol: str) -> None:
+def test_distant_server_is_not_saturated(bench: Bench, relay: Relay, protocol: str) -> None:
     # A quarter of each repetition's requests are still in flight at its end.
-    relay.delay = 0.5
+    relay.response_delay = 0.5
     run = measure(bench, relay, "--loads 8x128 --rates 1k --seconds 2 --reps 6", protocol)
     assert all(row["unanswered"] > 400 for row in run.rows)
-    check_report(bench, run, [relay.delay] * 3)
+    check_report(bench, run, [relay.response_delay] * 3)
 
 
-def test_growing_backlog_is_saturated(bench: Bench, relay: DelayRelay) -> None:
+def test_growing_backlog_is_saturated(bench: Bench, relay: Relay) -> None:
     # Eight requests in flight allow 160 a second.
-    relay.delay = 0.05
+    relay.response_delay = 0.05
     (row,) = measure(bench, relay, "--loads 2x4 --rates 250 --seconds 4").rows
     assert row["saturated"]
     assert row["ops_per_s"] == pytest.approx(160, rel=0.1)
 
 
-def record(bench: Bench, relay: DelayRelay, name: str, delay: float) -> None:
-    relay.delay = delay
+def record(bench: Bench, relay: Relay, name: str, delay: float) -> None:
+    relay.response_delay = delay
     measure(bench, relay, "--loads 4x16 --seconds 0.8 --reps 5")
     bench.out.replace(bench.directory / name)
 
 
-def test_equal_runs_are_rarely_called_different(bench: Bench, relay: DelayRelay) -> None:
+def test_equal_runs_are_rarely_called_different(bench: Bench, relay: Relay) -> None:
     """A pause of the machine withholds the verdict on a percentile. Such a pair does not count toward the 20."""
     different, pairs, complete = [], 0, 0
     while complete < 20:
@@ -101,7 +101,7 @@ def test_equal_runs_are_rarely_called_different(bench: Bench, relay: DelayRelay)
     assert len(different) <= 1, different
 
 
-def test_slowdown_of_15_percent_is_found(bench: Bench, relay: DelayRelay) -> None:
+def test_slowdown_of_15_percent_is_found(bench: Bench, relay: Relay) -> None:
     record(bench, relay, "old", 0.04)
     record(bench, relay, "new", 0.04 * 1.15)
     results = json.loads(bench.call("compare old new --format json", status=1))["results"]

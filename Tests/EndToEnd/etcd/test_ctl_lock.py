@@ -13,10 +13,9 @@ from pathlib import Path
 
 import pytest
 from etcd.test_ctl_against_etcd import read_lines
-from harness.clusters import Relay
 from harness.launcher import FAST_ELECTIONS, Launcher, launching
 from harness.node import Node
-from harness.relay import DelayRelay
+from harness.relay import Relay
 from harness.servers import environment
 from harness.testbed import HOST, TIMEOUT, wait_for
 
@@ -169,8 +168,8 @@ def test_loss_ends_a_lock_without_a_command(node: Node, name: str, how: str) -> 
 def test_late_responses_do_not_extend_the_lock(launcher: Launcher, name: str) -> None:
     """The server's TTL begins when a renewal arrives. Counted from the response, the command would run for 7 s or more."""
     node = launcher.node().start().ready()
-    with closing(DelayRelay(node.port)) as relay, family(node, name, ttl=6, port=relay.port) as holder:
-        relay.delay = 3
+    with closing(Relay(node.port)) as relay, family(node, name, ttl=6, port=relay.port) as holder:
+        relay.response_delay = 3
         time.sleep(7)
         assert holder.poll() is None
         node.send_signal(signal.SIGSTOP)

@@ -14,8 +14,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
-from .clusters import Relay
 from .ports import free_port
+from .relay import Relay
 from .servers import Process, environment
 from .waiting import TIMEOUT, eventually, wait_for
 from .web import HOST, NO_RESPONSE, exchange, find_metric

@@ -25,8 +25,8 @@ from pathlib import Path
 
 import pytest
 from harness import eventually, free_port
-from harness.clusters import Relay
 from harness.launcher import FAST_ELECTIONS, etcd
+from harness.relay import Relay
 from harness.servers import ROOT
 from harness.users import Caller, enable_users
 from harness.web import metric

@@ -13,7 +13,7 @@ import threading
 import time
 
 from harness import Failure, Server, eventually, main, wait_for
-from harness.clusters import Relay
+from harness.relay import Relay
 from harness.servers import LONG_REQUEST_TIMEOUT
 
 
