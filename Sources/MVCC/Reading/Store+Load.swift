@@ -27,7 +27,8 @@ extension Store {
     do throws(MVCCError) {
       try ReadBudget.with(0) { (budget) throws(MVCCError) in
         budget.refill(2 * reads.inlineRecords, yieldsToDisk: true)
-        var loader = Loader(store: self, state: state(view, budget))
+        // A finger would skip branches that the read needs.
+        var loader = Loader(store: self, state: state(view.concurrent, budget))
         try body(&loader)
       }
     } catch .responseTooLarge { return false } catch {}

@@ -50,8 +50,9 @@ extension WriteBatch {
     }
   }
 
-  @Test(arguments: seeds(2)) func aLoadedRangeNeedsNoDisk(seed: UInt64) throws {
-    var (random, out, served) = (SeededGenerator(seed), OutBuffer(), 0)
+  /// With the seeds 239 and 491, a range begins in the leaf of the previous one.
+  @Test(arguments: seeds(2) + [239, 491]) func aLoadedRangeNeedsNoDisk(seed: UInt64) throws {
+    var (random, out) = (SeededGenerator(seed), OutBuffer())
     defer { out.free() }
     let view = fixture.reader.pin()
     let residency = try #require(ResidencyGuard(view))
@@ -68,13 +69,12 @@ extension WriteBatch {
           try fixture.store.range(residency.guarded(view), query, into: &out)
         }
         view.expectMisses()
-        // On a slow disk, a load can run out of time.
-        for _ in 0..<2 { #expect(fixture.store.load(view, query)) }
+        // A load stops early on a slow disk, so only one that has read nothing is known to be complete.
+        while pagesRead({ #expect(fixture.store.load(view, query)) }) > 0 {}
         residency.forget()
-        if (try? fixture.store.range(residency.guarded(view), query, into: &out)) != nil { served += 1 }
+        #expect(throws: Never.self) { try fixture.store.range(residency.guarded(view), query, into: &out) }
       }
     }
-    #expect(served == 60)
   }
 
   @Test(arguments: [false, true]) func requestedEditsReadLittleMore(deletes: Bool) throws {
