@@ -1,7 +1,7 @@
 // Constants, positions and checksums of the on-disk format.
 import CNeedletail
 
-/// The on-disk format, little-endian. docs/internals/format-wal.md has diagrams.
+/// The on-disk format, little-endian. docs/internals/format-wal.md has the layout.
 ///
 ///   segment = block 0: the header group | groups, each starting at a multiple of 4096 | never written space
 ///   group   = group header | records | zeros up to a multiple of 4096

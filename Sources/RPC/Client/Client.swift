@@ -12,6 +12,8 @@ import NeedletailTLS
 ///
 /// Any number of tasks can use one client concurrently. Requests go round-robin to the healthy endpoints. If a server
 /// is unavailable, reads are retried on another. Writes are retried only if they were certainly not executed.
+/// When a member has been unresponsive or without a leader for 3 s, reads, watches and renewals move to a healthy one.
+/// Writes that were sent to it wait until their deadline.
 public final class Client: Sendable {
   let driver: ClientDriver
   let timeout: Duration

@@ -14,9 +14,11 @@ package struct RaftOptions {
   /// The election timeout. A follower campaigns after a random time between one and two timeouts without a leader.
   package var electionTicks = 10
   package var heartbeatTicks = 1
-  /// The state machine's applied index. Entries up to it are not delivered again.
+  /// The state machine's applied index. Entries up to it are not delivered again, and count as committed.
   package var applied: UInt64 = 0
   /// `Ready` holds messages for the storage threads. The caller steps their responses instead of calling `advance`.
+  /// Each thread may lag, but must keep its own order. A snapshot supersedes the entries that wait to be applied,
+  /// including membership changes: release the responses of their messages without applying them.
   package var asyncStorageWrites = false
   /// The maximum encoded size of the entries in one append. A single entry may exceed it.
   package var messageSizeMax: UInt64 = 1 << 20

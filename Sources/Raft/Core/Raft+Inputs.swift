@@ -67,7 +67,8 @@ extension Raft {
   /// Reports that the last message to `other` was probably lost.
   package mutating func reportUnreachable(_ other: NodeID) { try? handle(Message(.unreachable, from: other)) }
 
-  /// Reports whether the snapshot for `other` was sent completely.
+  /// Reports whether the snapshot for `other` was sent completely. It receives nothing else until this call, or until it
+  /// acknowledges the snapshot.
   package mutating func reportSnapshot(_ other: NodeID, isSent: Bool) {
     try? handle(Message(.snapshotStatus, from: other, reject: !isSent))
   }

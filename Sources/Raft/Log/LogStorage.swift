@@ -28,7 +28,8 @@ package enum StorageError: Error, Equatable, Sendable, CustomStringConvertible {
 
 /// The application writes the storage as `Ready` directs. Raft reads it only on the caller's thread, during its calls.
 package protocol LogStorage: AnyObject {
-  /// The last stored state. Read once, at startup.
+  /// The last stored state. Read once, at startup. `members` is as of the applied index, so it belongs with the state
+  /// machine.
   var initialState: (hardState: HardState, members: ConfigState) { get }
 
   /// The first entry that is not compacted, or `lastIndex + 1` if there is none.

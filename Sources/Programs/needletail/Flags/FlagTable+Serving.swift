@@ -291,7 +291,7 @@ extension Flag {
     "wal-dir", "Path to a separate directory for the write-ahead log (WAL).", traits: .memberOnly)
   static let listenPeerURLs = Flag(
     "listen-peer-urls", .text, ListenURL(ClusterConfiguration.defaultListener).texts[0],
-    "Comma-separated URLs to listen on for peers: http://host:port or https://host:port.",
+    "Comma-separated URLs to listen on for peers, as for --listen-client-urls.",
     traits: [.safetyCritical, .memberOnly])
   static let listenClientURLs = Flag(
     "listen-client-urls", .text, "http://127.0.0.1:2379",
