@@ -53,21 +53,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Member {{ $labels.server_id }} has a {{ $labels.alarm_type }} alarm.
-          description: For NOSPACE, delete keys, compact and disarm the alarm. For CORRUPT, see docs/operate/recovery.md.
+          description: For NOSPACE, delete keys, compact and disarm the alarm. For CORRUPT, see docs/operate/backup.md.
 
       - alert: NeedletailDatabaseCorrupt
         expr: needletail_scrub_damaged_pages > 0
         labels: {severity: critical}
         annotations:
           summary: The scrub found corrupt pages in the database of {{ $labels.instance }}.
-          description: Check the disk, and replace the database as docs/operate/recovery.md describes.
+          description: Check the disk, and replace the database as docs/operate/backup.md describes.
 
       - alert: NeedletailMemberDiverged
         expr: needletail_server_is_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: The data of member {{ $labels.instance }} differs from that of a quorum.
-          description: It rejects requests for keys. Save its data and replace its database, as docs/operate/recovery.md describes.
+          description: It rejects requests for keys. Save its data and replace its database, as docs/operate/backup.md describes.
 
       # If no quorum shares a hash, as with two members, no member counts as diverged, and only this alert fires.
       - alert: NeedletailHashesDiffer
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The last comparison at {{ $labels.instance }} found members with other data.
-          description: Run needletailctl endpoint hashkv --cluster. If the hashes still differ, see docs/operate/recovery.md.
+          description: Run needletailctl endpoint hashkv --cluster. If the hashes still differ, see docs/operate/backup.md.
 
       # The quota applies to the bytes in use, and not to the file's size. It is negative if disabled, as on a replica.
       - alert: NeedletailQuotaAlmostFull

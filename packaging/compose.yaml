@@ -1,4 +1,4 @@
-# Three members on one host, without TLS or authentication. See docs/operate/containers.md.
+# Three members on one host, without TLS or authentication. See docs/operate/configuration.md.
 name: needletail
 
 x-member: &member

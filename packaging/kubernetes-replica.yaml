@@ -1,4 +1,4 @@
-# Two read replicas of an existing cluster, with authentication and without TLS. See docs/operate/containers.md.
+# Two read replicas of an existing cluster, with authentication and without TLS. See docs/operate/configuration.md.
 
 # Replace the password with that of the upstream's user `replica`.
 apiVersion: v1

@@ -1,4 +1,4 @@
-# Three members, without TLS or authentication. See docs/operate/containers.md.
+# Three members, without TLS or authentication. See docs/operate/configuration.md.
 
 # Gives each member a stable DNS name.
 apiVersion: v1

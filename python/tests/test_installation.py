@@ -10,8 +10,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE_OUTPUT = ["b'red'\nb'apple' b'red'\nb'apricot' b'orange'\n", "[(b'apricot', b'orange')]\n2\n2\n", "b'0.40'\n",
-                  "visit 1\n", "2 [b'apple', b'cherry']\n[b'red', b'yellow']\n",
-                  "[b'cherry', b'apple', b'mango']\n", "fork 800000\nspawn 800000\n"]
+                  "fork 800000\nspawn 800000\n", "visit 1\n"]
 
 
 class VirtualEnvironment:
