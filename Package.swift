@@ -21,11 +21,11 @@ func executable(_ name: String, in directory: String = "Sources/Programs", depen
   .executableTarget(name: name, dependencies: dependencies, path: "\(directory)/\(name)", swiftSettings: settings)
 }
 
-/// The test target `<subject>Tests`, in `Tests/<subject>`.
-func tests(_ subject: String, dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+/// The test target in that directory of `Tests/Unit`. `RPC/Client` has the target `ClientTests`.
+func tests(_ directory: String, dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
   .testTarget(
-    name: "\(subject)Tests", dependencies: dependencies, path: "Tests/\(subject)", exclude: exclude,
-    swiftSettings: settings)
+    name: "\(directory.split(separator: "/").last!)Tests", dependencies: dependencies, path: "Tests/Unit/\(directory)",
+    exclude: exclude, swiftSettings: settings)
 }
 
 /// A dependency of the binaries, which the libraries do not need. With `traits: []`, SwiftPM does not fetch it.
@@ -274,73 +274,76 @@ let package = Package(
       ]),
     executable("swift-client-bench", in: "Benchmarks", dependencies: ["NeedletailClient"]),
 
-    // One directory of tests per module, and their shared helpers.
+    // The unit tests, in the folders of `Sources`, and their shared helpers.
     .target(
-      name: "TestSupport", dependencies: ["CUring", "NeedletailSystem", "NeedletailTransport"], path: "Tests/Support",
+      name: "TestSupport", dependencies: ["CUring", "NeedletailSystem", "NeedletailTransport"],
+      path: "Tests/Unit/Support/TestSupport",
       exclude: ["certificates.sh"],
       swiftSettings: settings),
-    tests("System", dependencies: ["CNeedletail", "NeedletailSystem", "TestSupport"]),
+    tests("Support/System", dependencies: ["CNeedletail", "NeedletailSystem", "TestSupport"]),
     tests(
       "Backend",
       dependencies: [
         "CDescent", "CNeedletail", "NeedletailBackend", "NeedletailSimulator", "NeedletailSystem", "TestSupport",
       ]),
     tests(
-      "Tables", dependencies: ["NeedletailBackend", "NeedletailDumps", "NeedletailTables", "TestSupport"],
+      "Embedding/Tables", dependencies: ["NeedletailBackend", "NeedletailDumps", "NeedletailTables", "TestSupport"],
       exclude: ["keys.json"]),
-    tests("Snapshot", dependencies: ["NeedletailSnapshot", "NeedletailBackend", "NeedletailSystem", "TestSupport"]),
-    tests("Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
+    tests(
+      "Embedding/Snapshot",
+      dependencies: ["NeedletailSnapshot", "NeedletailBackend", "NeedletailSystem", "TestSupport"]),
+    tests("Programs/Bolt", dependencies: ["NeedletailBolt", "TestSupport"]),
     tests("Raft", dependencies: ["NeedletailRaft", "TestSupport"]),
-    tests("Conformance", dependencies: ["NeedletailRaftScript", "TestSupport"], exclude: ["vectors"]),
+    tests("Simulation/Conformance", dependencies: ["NeedletailRaftScript", "TestSupport"], exclude: ["vectors"]),
     tests("WAL", dependencies: ["NeedletailWAL", "NeedletailSimulator", "TestSupport"]),
     tests(
       "MVCC",
       dependencies: [
         "NeedletailMVCC", "NeedletailBackend", "NeedletailSystem", "NeedletailMessages", "NeedletailSimulator",
         "TestSupport",
-      ]),
+      ], exclude: ["README.md"]),
     tests(
-      "Local",
+      "Embedding/Local",
       dependencies: [
         "NeedletailBackend", "NeedletailSystem", "NeedletailLocal", "NeedletailMVCC", "NeedletailMember", "TestSupport",
       ]),
-    tests("TLS", dependencies: ["NeedletailSystem", "NeedletailTLS", "TestSupport"]),
+    tests("RPC/TLS", dependencies: ["NeedletailSystem", "NeedletailTLS", "TestSupport"]),
     tests(
-      "Transport",
+      "RPC/Transport",
       dependencies: [
         "CNeedletail", "CNghttp2", "NeedletailSystem", "NeedletailTLS", "NeedletailTransport", "TestSupport",
       ]),
     tests(
-      "Client",
+      "RPC/Client",
       dependencies: [
         "NeedletailClient", "NeedletailMessages", "NeedletailTLS", "NeedletailTransport", "FakeServer", "TestSupport",
       ]),
     tests(
-      "needletailctl",
+      "Programs/needletailctl",
       dependencies: [
         "needletailctl", "NeedletailClient", "NeedletailDumps", "NeedletailNames", "NeedletailSystem",
         "NeedletailTransport", "NeedletailSnapshot", "FakeServer", "TestSupport",
       ]),
     tests(
-      "Bench",
+      "Benchmarks/Bench",
       dependencies: [
         "BenchDrivers", "BenchReports", "CNeedletail", "needletail-bench", "NeedletailSystem", "TestSupport",
       ]),
     tests(
-      "needletail",
+      "Programs/needletail",
       dependencies: [
         "needletail", "NeedletailBackend", "NeedletailDumps", "NeedletailFrontend", "NeedletailLocal", "NeedletailMVCC",
         "NeedletailMember", "NeedletailMessages", "NeedletailServer", "NeedletailServices", "NeedletailSubcommands",
         "NeedletailTransport", "TestSupport",
       ]),
-    module("FakeServer", in: "Tests", dependencies: ["NeedletailClient", "NeedletailTransport"]),
+    module("FakeServer", in: "Tests/Unit/RPC", dependencies: ["NeedletailClient", "NeedletailTransport"]),
     tests(
-      "ClusterSimulator",
+      "Simulation/ClusterSimulator",
       dependencies: [
         "NeedletailClient", "NeedletailClusterSimulator", "NeedletailMVCC", "NeedletailMessages", "NeedletailRaft",
         "NeedletailMember", "NeedletailServices", "NeedletailSimulator", "NeedletailWAL", "TestSupport",
       ]),
-    tests("Checker", dependencies: ["NeedletailChecker", "TestSupport"]),
+    tests("Simulation/Checker", dependencies: ["NeedletailChecker", "TestSupport"]),
     tests(
       "Server",
       dependencies: [

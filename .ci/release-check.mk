@@ -1,11 +1,12 @@
-# The long checks, included by the Makefile. Each part is a target of its own. Split one that exceeds 45 minutes on two cores.
+# The long checks, included by the Makefile. Tests/README.md says what each part tests.
+# Split one that exceeds 45 minutes on two cores.
 
 # Parts run in this order. These come first, because a fix for what they find can change any other part's result.
 FIRST_PARTS = soak-simulator soak-linear
 SOAK_PARTS = $(FIRST_PARTS) soak-backend soak-modules soak-engine soak-kills soak-cluster soak-etcd soak-end-to-end \
              soak-crowd soak-python soak-replica soak-local-reads
-PARTS ?= $(FIRST_PARTS) mutants sanitize-address fuzz sanitize-thread test-packages test-kernels \
-         $(filter-out $(FIRST_PARTS),$(SOAK_PARTS))
+RELEASE_PARTS = $(FIRST_PARTS) mutants sanitize-address fuzz sanitize-thread test-packages test-kernels \
+                $(filter-out $(FIRST_PARTS),$(SOAK_PARTS))
 
 MUTANTS      ?=
 FUZZ_SECONDS ?= 60
@@ -13,6 +14,7 @@ FUZZED       ?=
 # Outside the checkout, so that a clean clone continues from earlier runs.
 FUZZ_CORPUS  ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/needletail/fuzz-corpus
 KERNELS      ?= linux-image-cloud-amd64 linux-image-6.12-cloud-amd64
+KUBERNETES    = $(CURDIR)/.build-kubernetes
 SOAK_CYCLES  ?= 200
 # Members killed and partitioned, of three and of five.
 SOAK_CLUSTER_CYCLES ?= 300
@@ -34,16 +36,16 @@ TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
 THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|/readersBesideAWriterThatTrains|TurnTests|VisibilityTests
 SIM      = $(TESTED)/needletail-sim
-# These run Tests/EndToEnd/NAME.py on the shipping build, with its assertions on time.
-script       = $(PYTHON) Tests/EndToEnd/$(1).py --programs $(PRODUCTS) --timed
-against-etcd = $(PYTHON) Tests/EndToEnd/$(1).py --server $(PRODUCTS)/needletail --timed
+# These run a script of Tests/EndToEnd on the shipping build, with its assertions on time.
+script       = env PYTHONPATH=Tests/EndToEnd $(PYTHON) -m $(1) --programs $(PRODUCTS) --timed
+against-etcd = env PYTHONPATH=Tests/EndToEnd $(PYTHON) -m $(1) --server $(PRODUCTS)/needletail --timed
 
-.PHONY: release-check build-asan sanitize soak soak-unit $(PARTS) $(SOAK_PARTS)
+.PHONY: release-check build-asan deps-kubernetes $(RELEASE_PARTS)
 
-release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those; each is also a target)
+release-check: deps-test ## Run the long checks before a release, for hours (PARTS="names": only those)
 	@bash .ci/dependencies cross && bash .ci/dependencies image && bash .ci/dependencies guest
 	@echo "make release-check: NEEDLETAIL_SEED=$(FRESH) repeats the soak tests. Logs: .build-logs"
-	@MAKEFLAGS="$$MAKEFLAGS FRESH=$(FRESH)" .ci/stages $@ $(PARTS)
+	@MAKEFLAGS="$$MAKEFLAGS FRESH=$(FRESH)" .ci/stages --only '$(PARTS)' $@ $(RELEASE_PARTS)
 
 mutants: build-tests ## Run the tests and the simulator against each seeded bug (MUTANTS="names": only those; MUTANTS=--all: full table)
 	.ci/mutants .build-test $(MUTANTS)
@@ -54,17 +56,15 @@ build-asan: deps
 	  -Xswiftc -sanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table \
 	  -Xcc -fsanitize-coverage=edge,trace-cmp,inline-8bit-counters,pc-table
 
-sanitize: sanitize-address sanitize-thread ## Run both of the next two targets
-
 # The default quarantine of 256 MiB would fail the tests that bound resident memory. The simulator's two long tests would approach
 # a process's time limit, and its fifty seeds run the same code. The sanitizer aborts if a thread starts at the limit of `ulimit -d`.
-sanitize-address: deps-basic build-asan ## Run the Swift tests under the address sanitizer
+sanitize-address: deps-basic build-asan
 	ASAN_OPTIONS=detect_leaks=0:quarantine_size_mb=32 .ci/unit-tests .build-asan/release --jobs $(CPUS) \
 	  --skip '$(LEAKFREE)|/aSimulatedClusterStaysLinearizableAcrossSeedsThatCoverEveryKindOfFault|/theSimulatorDetectsStaleReads|/noBenchmarkThreadRunsUnlessAllCanStart'
 	$(LEAKS) .ci/unit-tests .build-asan/release --jobs $(CPUS) --filter '$(LEAKFREE)'
 	Tests/Embedding/sanitize.sh .build-asan/embedding
 
-sanitize-thread: deps-basic ## Run the concurrent Swift tests under the thread sanitizer
+sanitize-thread: deps-basic
 	$(BUILD_TESTS) --scratch-path .build-tsan --sanitize=thread -Xswiftc -DTHREAD_SANITIZER
 	$(TSAN) .ci/unit-tests .build-tsan/release --jobs $(CPUS) --filter '$(THREADED)'
 	NEEDLETAIL_SECONDS=60 $(TSAN) .ci/unit-tests .build-tsan/release --filter '/readersBesideAWriter|/aBackupTakenDuringConcurrentWrites|/aScrubDuringConcurrentWrites'
@@ -73,21 +73,18 @@ fuzz: build-asan ## Run each libFuzzer target for FUZZ_SECONDS; findings are kep
 	Fuzz/build .build-asan/release .build-fuzz/needletail-fuzz -O -sanitize=address -use-ld=lld
 	Fuzz/run .build-fuzz/needletail-fuzz .build-fuzz --seconds $(FUZZ_SECONDS) --corpus '$(FUZZ_CORPUS)' --jobs $(CPUS) $(FUZZED)
 
-test-packages: deps-test build install-test-wheel static ## Build, install and run the Debian package, the image, the wheel and the Swift package
+test-packages: deps-test build install-test-wheel static
 	@bash .ci/dependencies cross
-	Tests/Shims/run.sh
+	Tests/Embedding/Shims/run.sh
 	$(call test-wheel,dist,.build-python/site)
 	Tests/Embedding/package.sh $(PRODUCTS)
 	$(PYTHON) -m pytest --noconftest -m soak python/tests/test_installation.py
 	packaging/check .build-static/release dist/needletail-*.whl
 	$(MAKE) image PROGRAMS=.build-static/release
 
-test-kernels: deps-python $(if $(PROGRAMS),,static) ## Test the Debian package on Debian's kernels under qemu (KERNELS="packages"; PROGRAMS=dir skips the build)
+test-kernels: deps-python $(if $(PROGRAMS),,static)
 	@bash .ci/dependencies guest
 	NEEDLETAIL_KERNELS='$(KERNELS)' NEEDLETAIL_PROGRAMS='$(or $(PROGRAMS),.build-static/release)' $(PYTHON) -m pytest Tests/Guest -v --capture=no
-
-soak: ## Run the long randomized tests, which are the soak- parts (NEEDLETAIL_SEED=n repeats a run)
-	@$(MAKE) --no-print-directory release-check PARTS='$(SOAK_PARTS)'
 
 # A failing line names its own seed, which repeats that one test.
 $(SOAK_PARTS): export NEEDLETAIL_SEED = $(FRESH)
@@ -95,81 +92,83 @@ $(SOAK_PARTS): deps-test build build-tests
 
 SOAK_UNIT_TESTS = NEEDLETAIL_SEEDS=10 NEEDLETAIL_SECONDS=60 $(UNIT_TESTS) --jobs $(CPUS) --seconds 2700
 
-soak-unit: soak-backend soak-modules ## Run both of the next two targets
-
-soak-backend: ## Run the B+tree's Swift tests with ten times the seeds
+soak-backend:
 	NEEDLETAIL_OPS=100000 $(SOAK_UNIT_TESTS) --filter '^BackendTests\.'
 
 # The MVCC model keeps its usual length here. soak-engine has its long runs.
-soak-modules: ## Run the other modules' Swift tests with ten times the seeds, and with their assertions on time
+soak-modules:
 	$(SOAK_UNIT_TESTS) --skip '^BackendTests\.'
 	NEEDLETAIL_TIMED=1 $(UNIT_TESTS) --jobs 1 --filter 'DeadlineTests|DutyTests|CheckerTests.VectorTests'
 
-soak-engine: lib install-test-wheel ## Test SOAK_IMAGES crash images, the MVCC model, and SOAK_KILLS kills of processes that share a file
-	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/C/run $(LIB)
+soak-engine: lib install-test-wheel
+	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/Embedding/C/run $(LIB)
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
 	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/everyCrashInALongRandomWorkload'
 
-soak-kills: build-released ## Kill a single member SOAK_CYCLES times, and at every durable step (SOAK_TALLY=file counts the kills)
-	$(call script,kill) --cycles 20
-	$(call script,kill) --cycles $(SOAK_CYCLES) --alarms 20 --records 2000 --seconds 0.25 --quiet $(if $(SOAK_TALLY),--tally $(SOAK_TALLY))
+soak-kills: build-released
+	$(call script,storage.kill) --cycles 20
+	$(call script,storage.kill) --cycles $(SOAK_CYCLES) --alarms 20 --records 2000 --seconds 0.25 --quiet $(if $(SOAK_TALLY),--tally $(SOAK_TALLY))
 	NEEDLETAIL_KILL_STRIDE=1 $(END_TO_END) -k killed_at_every_step -m 'not soak' --numprocesses=$(JOBS) --programs=$(PRODUCTS) \
 	  --tools=$(TESTED)
-	$(call script,lostfiles) --all
-	$(call script,fulldisk) --all
-	for round in 1 2 3 4 5; do NEEDLETAIL_SEED=$$(($(FRESH) + round)) $(call script,badinput) || exit 1; done
+	$(call script,storage.lostfiles) --all
+	$(call script,storage.fulldisk) --all
+	for round in 1 2 3 4 5; do NEEDLETAIL_SEED=$$(($(FRESH) + round)) $(call script,storage.badinput) || exit 1; done
 
-soak-cluster: ## Kill and partition members SOAK_CLUSTER_CYCLES times
-	$(call script,cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10
-	$(call script,cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10 --members 5
-	$(call script,cluster) --cycles 1000 --kills --election 0.2 --seconds 0.3
-	$(call script,catchup) --joiner 2048
-	$(call script,recovery) --kills 100
+soak-cluster:
+	$(call script,cluster.cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10
+	$(call script,cluster.cluster) --cycles $(SOAK_CLUSTER_CYCLES) --every 10 --members 5
+	$(call script,cluster.cluster) --cycles 1000 --kills --election 0.2 --seconds 0.3
+	$(call script,cluster.catchup) --joiner 2048
+	$(call script,cluster.recovery) --kills 100
 
-soak-linear: ## Check long histories of real members for linearizability
+soak-linear:
 	for more in "" "--leases all" --hosts "--hosts --leases all"; do \
-	  $(call script,linear) --sim $(SIM) --seconds 300 --members 3 --disks $$more || exit 1; done
-	for mode in none leader all; do $(call script,linear) --sim $(SIM) --seconds 130 --members 5 --leases $$mode || exit 1; done
+	  $(call script,cluster.linear) --sim $(SIM) --seconds 300 --members 3 --disks $$more || exit 1; done
+	for mode in none leader all; do $(call script,cluster.linear) --sim $(SIM) --seconds 130 --members 5 --leases $$mode || exit 1; done
 	for clients in 4 8 16; do NEEDLETAIL_SEED=$$(($(FRESH) + clients)) \
-	  $(call script,linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
+	  $(call script,cluster.linear) --sim $(SIM) --seconds 100 --life 12 --clients $$clients || exit 1; done
 
-soak-simulator: ## Run the simulator with SOAK_SEEDS fresh seeds, and Raft's random clusters
+soak-simulator:
 	NEEDLETAIL_SEEDS=50 $(UNIT_TESTS) --seconds 2700 --filter randomClusters
 	printf '%s\n' '$(SOAK_SEEDS)' '$(SOAK_SEEDS) --seconds 1' '1200 --seconds 10' '10 --seconds 180' | \
 	  xargs -L 1 -P $(CPUS) $(SIM) run --from $(FRESH) --seeds
 
-soak-etcd: ## Compare more than a million random requests with etcd
-	$(call against-etcd,quota) --all
-	$(call against-etcd,etcdctl) --all
-	$(call script,auth) --all
-	$(call against-etcd,differential) --requests 1000000
-	$(call against-etcd,differential) --requests 300000 --peer pip
-	$(call against-etcd,differential) --requests 100000 --profile users
-	$(call against-etcd,kubernetes) --objects 100000 --operations 20000 --disk
+soak-etcd:
+	$(call against-etcd,etcd.quota) --all
+	$(call against-etcd,etcd.etcdctl) --all
+	$(call script,security.auth) --all
+	$(call against-etcd,etcd.differential) --requests 1000000
+	$(call against-etcd,etcd.differential) --requests 300000 --peer pip
+	$(call against-etcd,etcd.differential) --requests 100000 --profile users
+	$(call against-etcd,etcd.kubernetes) --objects 100000 --operations 20000 --disk
 
-soak-replica: ## Simulate SOAK_REPLICA_SEEDS replicas, check a replica's long histories for linearizability, and compare its responses with etcd's
+soak-replica:
 	$(SIM) replica --from $(FRESH) --seeds $(SOAK_REPLICA_SEEDS)
-	$(call script,linear) --sim $(SIM) --seconds 200 --replica
-	$(call script,linear) --sim $(SIM) --seconds 300 --members 3 --replica
-	$(call against-etcd,differential) --requests 100000 --replica
-	$(call against-etcd,differential) --requests 100000 --replica --peer pip
+	$(call script,cluster.linear) --sim $(SIM) --seconds 200 --replica
+	$(call script,cluster.linear) --sim $(SIM) --seconds 300 --members 3 --replica
+	$(call against-etcd,etcd.differential) --requests 100000 --replica
+	$(call against-etcd,etcd.differential) --requests 100000 --replica --peer pip
+
+# Installs kube-apiserver and kubeadm with micromamba, unless KUBE_BIN or PATH has them.
+deps-kubernetes:
+	@.ci/kubernetes $(KUBERNETES)
 
 # The range queue's tests control the server's clock, which the shipping build does not allow.
 soak-end-to-end: export PATH := $(PATH):$(KUBERNETES)/bin
-soak-end-to-end: deps-kubernetes build-bench build-released lib ## Run the end-to-end tests that are long or measure time, one at a time, and kube-apiserver
-	$(call against-etcd,abuse) --seconds 10
-	for name in tls duties snapshot; do $(call script,$$name) || exit 1; done
-	for name in bench report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done
-	$(END_TO_END) -m soak --ignore=Tests/EndToEnd/test_local_reads.py --ignore=Tests/EndToEnd/test_range_queue.py --capture=no \
-	  --programs=$(PRODUCTS) --tools=$(PRODUCTS)
+soak-end-to-end: deps-kubernetes build-bench build-released lib
+	$(call against-etcd,security.abuse) --seconds 10
+	for name in security.tls cluster.duties storage.snapshot; do $(call script,$$name) || exit 1; done
+	for name in bench.bench bench.report; do $(call script,$$name) --bench $(PRODUCTS)/needletail-bench --full || exit 1; done
+	$(END_TO_END) -m soak --ignore=Tests/EndToEnd/replica/test_local_reads.py --ignore=Tests/EndToEnd/storage/test_range_queue.py \
+	  --capture=no --programs=$(PRODUCTS) --tools=$(PRODUCTS)
 	$(END_TO_END) -m soak --scripts=test_range_queue --capture=no --programs=$(PRODUCTS) --tools=$(TESTED)
 
-soak-python: install-test-wheel ## Run the tests of programs that use py-lmdb against the Python module
+soak-python: install-test-wheel
 	PYTHONPATH=$(CURDIR)/.build-python/site $(PYTHON) -m pytest -m soak python/tests/test_applications.py
 
-soak-local-reads: install-test-wheel ## Compare local reads with etcd while the replica is killed 100 times, stopped and disconnected
+soak-local-reads: install-test-wheel
 	NEEDLETAIL_SITE=$(CURDIR)/.build-python/site $(END_TO_END) -m soak --scripts=test_local_reads --capture=no --programs=$(PRODUCTS)
 
-soak-crowd: ## Check a normal client's latency during ten minutes of greedy, slow and broken clients
-	$(call script,crowd) --seconds 25
-	$(call script,crowd) --seconds 600 --scale 1 --judge
+soak-crowd:
+	$(call script,security.crowd) --seconds 25
+	$(call script,security.crowd) --seconds 600 --scale 1 --judge

@@ -4,7 +4,7 @@
 #include <endian.h>
 #include <valgrind/callgrind.h>
 
-#include "../Tests/C/check.h"
+#include "../Tests/Embedding/C/check.h"
 
 /* The tree has two levels of branches, so branches merge too. */
 enum { RECORDS = 50000, BATCH = 1000, COMMITS = 500, SNAPSHOTS_MAX = 1000 };

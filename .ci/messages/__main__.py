@@ -17,7 +17,7 @@ import structs
 ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto"
 OUTPUT = ROOT / "Sources" / "RPC" / "Messages" / "Generated"
-HEAD = "// Written by `make messages` from proto/: a change belongs there.\n\n"
+HEAD = "// Written by `make generate` from proto/: a change belongs there.\n\n"
 
 JSON_TABLE = '''\
 extension MessageTable {{
@@ -76,7 +76,7 @@ def main() -> None:
     there = {path.name: path.read_text() for path in OUTPUT.glob("*.swift")}
     stale = sorted(name for name in files.keys() | there.keys() if files.get(name) != there.get(name))
     if options.check:
-        sys.exit(f"messages: run `make messages`: {', '.join(stale)}" if stale else 0)
+        sys.exit(f"messages: run `make generate`: {', '.join(stale)}" if stale else 0)
     OUTPUT.mkdir(exist_ok=True)
     for name in stale:
         if name in files:

@@ -1,15 +1,18 @@
-// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
-// trait `Mutants`. Without it, `mutant` is constant false and its branches are optimized away.
-// Tests/Mutants/raft.md lists the test that catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. Without the package trait `Mutants`,
+// `mutant` is the constant false and its branches are compiled out. `make mutants` reads this list.
 
 #if Mutants
   import Glibc
 #endif
 
 enum Mutant: String, CaseIterable, Sendable {
+  /// Applied index lags the data.
   case appliedIndexApartFromData
+  /// Applying depends on the local clock.
   case appliesByTheClock
+  /// Revocation deletes keys in hash order.
   case appliesInHashOrder
+  /// Watch starts at the revision of a base copy, which has no events.
   case baseCopyHasEvents
 }
 

@@ -1,21 +1,30 @@
-// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
-// trait `Mutants`. Without it, `mutant` is constant false and its branches are optimized away.
-// Tests/Mutants/raft.md lists the test that catches each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. Without the package trait `Mutants`,
+// `mutant` is the constant false and its branches are compiled out. `make mutants` reads this list.
 
 #if Mutants
   import Glibc
 #endif
 
 enum Mutant: String, CaseIterable, Sendable {
+  /// Submitted write counts as durable.
   case acknowledgesAtSubmission
+  /// Failed WAL write counts as complete.
   case goesOnAfterFailedWrite
+  /// Segment's name is not durable.
   case directoryNotSynced
+  /// Segments are recycled before a checkpoint.
   case recyclesTooMuch
+  /// Torn tail is treated as corruption.
   case takesGroupsBehindForCorruption
+  /// Corruption is treated as a torn tail.
   case missesCorruption
+  /// Checksums ignore the segment generation.
   case unsaltedChecksums
+  /// Groups are acknowledged out of order.
   case acknowledgesOutOfOrder
+  /// Short write counts as complete.
   case ignoresShortWrites
+  /// Recovery reads without syncing first.
   case trustsWithoutSync
 }
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import needletail
 import pytest
 
-VECTORS = json.loads((Path(__file__).resolve().parents[2] / "Tests/Tables/keys.json").read_text())
+VECTORS = json.loads((Path(__file__).resolve().parents[2] / "Tests/Unit/Embedding/Tables/keys.json").read_text())
 PAIRS = [(b"a", b"1"), (b"a", b"2"), (b"a", b"3"), (b"b", b"1"), (b"c", b"1"), (b"c", b"2")]
 
 

@@ -8,7 +8,7 @@
 //
 // Either the scan sees the slot, or step 4 of the reader sees the new `current`. Unlike within a process
 // (`ReaderTable`), the reader needs a real fence: `membarrier` would not reach it.
-// Tests/Backend/Sharing checks a model of this protocol.
+// Tests/Unit/Backend/Sharing checks a model of this protocol.
 
 import Synchronization
 

@@ -10,7 +10,7 @@
 // The pinned snapshot is then at least as new as the probe, and no restart has rolled it back. Availability cannot be a
 // value of `current`, because a restarting writer needs the last export to protect the readers' snapshots.
 // A start whose checkpoint is the exported snapshot rolls nothing back, and may keep both words.
-// Tests/Backend/Sharing checks a model of this protocol.
+// Tests/Unit/Backend/Sharing checks a model of this protocol.
 
 import Synchronization
 

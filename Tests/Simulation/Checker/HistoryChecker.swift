@@ -1,5 +1,5 @@
 // Checks that a history is linearizable: some order of its calls that respects real time must explain all responses.
-// The format is detected from the content. docs/internals/checker.md describes all three.
+// The format is detected from the content. Tests/Simulation/checker.md describes all three.
 
 package struct HistoryChecker {
   private let deadline: Deadline

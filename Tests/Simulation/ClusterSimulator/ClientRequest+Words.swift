@@ -1,4 +1,4 @@
-// Formats a client's requests and responses as lines of a history (docs/internals/checker.md).
+// Formats a client's requests and responses as lines of a history (Tests/Simulation/checker.md).
 
 import NeedletailMVCC
 import NeedletailMember

@@ -3,7 +3,7 @@
 import NeedletailMessages
 import NeedletailSimulator
 
-/// The clients' requests and responses, in the format of docs/internals/checker.md.
+/// The clients' requests and responses, in the format of Tests/Simulation/checker.md.
 struct ClusterHistory {
   private var lines: [(client: Int, time_ns: Int64, words: String)] = []
   /// The result of each applied command, by ID.

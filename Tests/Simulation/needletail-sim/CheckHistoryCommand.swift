@@ -9,7 +9,7 @@ struct CheckHistoryCommand: ParsableCommand {
     abstract: "Check recorded histories of concurrent clients for linearizability.",
     discussion: """
       Prints one line per file: its name, then `linearizable`, `not-linearizable` or `unknown`. The format is detected \
-      from the content: a Jepsen register log, a key-value log or a Needletail history (docs/internals/checker.md).
+      from the content: a Jepsen register log, a key-value log or a Needletail history (Tests/Simulation/checker.md).
 
       `unknown` is not a pass. It means that the search reached a limit or that the file is not a valid history. \
       Parse errors go to standard error, and --explain reports which limit was reached.

@@ -10,7 +10,7 @@ struct ReplicaCommand: ParsableCommand {
     discussion: """
       The replica's own core, applier and store follow a model of an etcd cluster through crashes, partitions, \
       frozen members, compactions, restores and revocations. Exit status: 1 if a seed fails, and otherwise 0. \
-      See docs/internals/simulator.md.
+      See Tests/Simulation/README.md.
       """)
 
   @Option(help: "Number of seeds.")

@@ -39,7 +39,7 @@ struct RunCommand: ParsableCommand {
 
       Exit status: 1 if a seed fails, if a kind of fault, event or effect never occurs in 300 or more seeds, or a \
       lifecycle transition in 10000 or more; otherwise 0. \
-      See docs/internals/simulator.md.
+      See Tests/Simulation/README.md.
       """)
 
   @Option(help: "Number of seeds.")

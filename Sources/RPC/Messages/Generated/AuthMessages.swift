@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// A permission that a role grants on a key or a range of keys.
 public struct Permission: Equatable, Sendable {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 package struct MemberListRequest: Equatable, Sendable {
   /// Return the latest member list, with a linearizable read.

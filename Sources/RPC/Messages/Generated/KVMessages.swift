@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// The metadata of a response: the responding cluster and member, the store revision and the Raft term.
 public struct ResponseHeader: Equatable, Sendable {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 package struct LeaseGrantRequest: Equatable, Sendable {
   /// The TTL in seconds. The server raises a lower value to its minimum TTL.

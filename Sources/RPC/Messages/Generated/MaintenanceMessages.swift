@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// The status of a cluster's downgrade to an older version.
 public struct DowngradeInfo: Equatable, Sendable {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// The method of a request or response frame.
 package enum Method: UInt16, CaseIterable, Sendable {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// The FileDescriptorSet of gRPC's reflection service, compressed with gzip and encoded in base64.
 package enum ServiceDescriptors {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// Maintenance.Snapshot: a request for a chunk of a snapshot file (docs/internals/format-snapshot.md).
 package struct SnapshotRequest: Equatable, Sendable {

@@ -1,4 +1,4 @@
-// Written by `make messages` from proto/: a change belongs there.
+// Written by `make generate` from proto/: a change belongs there.
 
 /// The authentication state in the store (docs/internals/format-mvcc.md).
 package struct AuthRecord: Equatable, Sendable {

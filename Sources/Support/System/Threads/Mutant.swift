@@ -1,14 +1,16 @@
-// Deliberate bugs, enabled one at a time to verify that a test detects each. They are compiled only with the package
-// trait `Mutants`. Otherwise `mutant` is the constant false, and its branches are optimized away.
-// Tests/Mutants/raft.md lists what detects each.
+// Deliberate bugs, enabled one at a time to verify that a test detects each. Without the package trait `Mutants`,
+// `mutant` is the constant false and its branches are compiled out. `make mutants` reads this list.
 
 #if Mutants
   import Glibc
 #endif
 
 enum Mutant: String, CaseIterable, Sendable {
+  /// Queue loses messages.
   case linksToOldHead
+  /// Queue reverses messages.
   case newestFirst
+  /// Wake-up is lost.
   case wakeUpForgotten
 }
 

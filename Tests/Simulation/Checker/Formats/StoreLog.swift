@@ -1,5 +1,5 @@
 // Parses Needletail's own histories for the whole-store model. The first line is `{:history :needletail, :version 1}`,
-// and each further line is a map. docs/internals/checker.md lists the fields.
+// and each further line is a map. Tests/Simulation/checker.md lists the fields.
 
 struct StoreLog {
   private var journal = Journal<StoreRequest, Outcome>()

@@ -1,4 +1,4 @@
-// CRC-32C, with the processor's instructions where it has them. Tests/Shims/run.sh checks every variant.
+// CRC-32C, with the processor's instructions where it has them. Tests/Embedding/Shims/run.sh checks every variant.
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
