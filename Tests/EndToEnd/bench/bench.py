@@ -17,7 +17,7 @@ import subprocess
 import time
 import zlib
 
-from harness import Failure, Server, main, read_varint
+from harness import Failure, main, read_varint, start_server
 
 ENGINES = ["backend", "lmdb", "lmdb-writemap", "rocksdb"]
 READS = ["get", "getfresh", "multiget", "zipf", "miss", "scan100", "full", "count"]
@@ -227,7 +227,7 @@ def standstill(report, bench, programs, folder):
 
 def visits(report, bench, programs, folder):
     """A server that somebody else started: its CPU time is unknown. test_bench_target.py checks that its records are intact."""
-    server = Server(programs.server, os.path.join(folder, "visited"))
+    server = start_server(programs.server, os.path.join(folder, "visited"))
     out = os.path.join(folder, "visited.jsonl")
     done = subprocess.run(
         [bench, "server", "--target", f"127.0.0.1:{server.port}", "--protocol", "etcd", "--n", "100", "--seconds", "0.05", "--reps", "1",
@@ -276,7 +276,7 @@ def axes(report, programs, folder):
         ("small groups", ["--experimental-wal-group-kib", "4", "--experimental-wal-depth", "1"]),
     ):
         directory = os.path.join(folder, name)
-        server = Server(programs.server, directory, more=flags)
+        server = start_server(programs.server, directory, more=flags)
         with server.client() as client:
             for i in range(600):
                 client.put(b"%05d" % (i * 7 % 600), b"x" * 200)

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 from bench.benchrun import Bench, with_defaults
-from harness import Process, Server, eventually, free_port, prefix_end
+from harness import Process, eventually, free_port, prefix_end, start_server
 from harness.servers import debian_etcd
 
 PREFIX = b"/bench-records/"
@@ -115,7 +115,7 @@ def start(programs: Path, tmp_path: Path) -> Iterator[Start]:
             more = [f"--quota-backend-bytes={quota}"]
             if kind == "etcd":
                 more += ["--heartbeat-interval=10", "--election-timeout=100"]
-            server = Server(program, str(tmp_path / "data"), more=more, log_path=str(tmp_path / "server.log"))
+            server = start_server(program, str(tmp_path / "data"), more=more, folder=tmp_path)
             stack.enter_context(server)
             return EtcdTarget(server.port, "native" if kind == "native" else "etcd", "dbSize" if kind == "etcd" else "dbSizeInUse")
 

@@ -13,15 +13,15 @@ import time
 from collections.abc import Iterator
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, RANGE, WATCH, Client, Cluster, Member, Programs, Report, StatusError, eventually, fields,
-    main, message, wait_for)
+    COMPACT, DELETE_RANGE, LEASE_GRANT, RANGE, WATCH, Client, Cluster, Node, Programs, Report, StatusError, eventually, fields, main,
+    message, plan_member, wait_for)
 from harness.faults import MEMBER_ADD, MOVE_LEADER, Faults
 
 LEASES = 12
 FLAGS = [*Faults.flags(0.5), "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"]
 
 
-def fill(member: Member, megabytes: int) -> None:
+def fill(member: Node, megabytes: int) -> None:
     with member.client(timeout=60) as client:
         for part in range(megabytes):
             client.put_all({b"/fill/%06d/%03d" % (part, i): os.urandom(4096) * 2 for i in range(128)})
@@ -33,7 +33,7 @@ def is_level(cluster: Cluster) -> bool:
 
 
 @contextlib.contextmanager
-def cut_off(cluster: Cluster, member: Member, forgets: bool) -> Iterator[Client]:
+def cut_off(cluster: Cluster, member: Node, forgets: bool) -> Iterator[Client]:
     """A client of the others. `forgets`: they start anew afterwards, and then have only the last entries for it."""
     member.relay.cut(True)
     others = [other for other in cluster.members if other is not member]
@@ -47,7 +47,7 @@ def cut_off(cluster: Cluster, member: Member, forgets: bool) -> Iterator[Client]
     member.relay.cut(False)
 
 
-def watch(member: Member, key: bytes) -> Client:
+def watch(member: Node, key: bytes) -> Client:
     client = member.client()
     client.send(WATCH, message(f1=message(f1=key)))
     client.receive()
@@ -109,7 +109,7 @@ def interrupted(report: Report, cluster: Cluster) -> None:
         report.check(is_there and is_level(cluster), f"killed at '{words}', it catches up all the same", behind.log()[-1500:])
 
 
-def damage(member: Member, what: str) -> None:
+def damage(member: Node, what: str) -> None:
     segments = sorted(glob.glob(f"{member.directory}/member/wal/0*.wal"))
     if what == "gone":
         for segment in segments:
@@ -158,7 +158,7 @@ def waits_rather_than_forgets(report: Report, cluster: Cluster) -> None:
 
 
 def unknown_leader(report: Report, cluster: Cluster) -> None:
-    away, new = cluster.followers()[0], Member(cluster.program, cluster.folder, "m4")
+    away, new = cluster.followers()[0], plan_member(cluster.program, cluster.folder, "m4")
     away.stop()
     leader = cluster.leader()
     with leader.client() as client:
@@ -176,7 +176,7 @@ def unknown_leader(report: Report, cluster: Cluster) -> None:
 def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> None:
     """A lone server has got a second member, and neither its database nor its repaired log says so."""
     cluster = Cluster(programs.server, folder, 1, more=FLAGS)
-    founder, new = cluster.members[0], Member(programs.server, folder, "second")
+    founder, new = cluster.members[0], plan_member(programs.server, folder, "second")
     founder.stop()
     shutil.copy(f"{founder.directory}/member/db", f"{folder}/alone.db")
     cluster.start(founder)
@@ -213,7 +213,7 @@ def never_alone_by_accident(report: Report, programs: Programs, folder: str) -> 
     report.check(code == 1 and "has been in a cluster" in log, "without that file, it does not lead alone", log)
     founder.kill()
     damage(founder, "gone")
-    founder.start(cluster.founders, more=["--force-new-cluster"])
+    founder.bootstrap(cluster.founders).start("--force-new-cluster")
     report.check(eventually(founder.answers, 60), "unless it is told to, with a log or without", founder.log()[-1500:])
     founder.stop()
 
@@ -222,7 +222,7 @@ def joiner(report: Report, programs: Programs, folder: str, megabytes: int) -> N
     """How long a learner takes for so much, and what a client of the leader notices that reads and writes."""
     flags = ["--quota-backend-bytes=-1"]
     cluster = Cluster(programs.server, folder, 3, more=flags)
-    leader, new = cluster.leader(), Member(programs.server, folder, "m4")
+    leader, new = cluster.leader(), plan_member(programs.server, folder, "m4")
     fill(leader, megabytes)
     times: list[float] = []
     is_over = threading.Event()
@@ -246,7 +246,7 @@ def joiner(report: Report, programs: Programs, folder: str, megabytes: int) -> N
     with leader.client() as client:
         client.call(MEMBER_ADD, message(f1=new.peer_url.encode(), f2=1))
         began, before = time.monotonic(), len(times)
-        new.start(f"{cluster.founders},m4={new.peer_url}", "existing", flags)
+        new.bootstrap(f"{cluster.founders},m4={new.peer_url}", "existing").start(*flags)
         wait_for("the learner to catch up under load", lambda: has(b"/busy"), 600, 0.1)
         client.put(b"/last", b"1")
     is_there = eventually(lambda: has(b"/last"), 120, 0.1)

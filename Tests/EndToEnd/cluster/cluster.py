@@ -11,8 +11,9 @@ import random
 import threading
 import time
 import urllib.request
+from pathlib import Path
 
-from harness import COMPACT, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, message, wait_for
+from harness import COMPACT, Client, Cluster, Failure, Node, Programs, Report, StatusError, eventually, main, message, wait_for
 from harness.faults import Faults
 from harness.waiting import retrying
 
@@ -107,7 +108,7 @@ def compare(cluster: Cluster, writers: list[Writer]) -> list[str]:
     return wrong
 
 
-def unanswered(member: Member) -> int:
+def unanswered(member: Node) -> int:
     """Proposals that count against what the member takes."""
     with urllib.request.urlopen(f"{member.url}/metrics", timeout=60) as page:
         lines = page.read().decode().splitlines()
@@ -116,9 +117,9 @@ def unanswered(member: Member) -> int:
 
 def upgrade(cluster: Cluster, program: str) -> None:
     """The next member that has the older program stops, and starts with this one."""
-    for member in [member for member in cluster.members if member.program != program][:1]:
+    for member in [member for member in cluster.members if member.program != Path(program)][:1]:
         member.stop()
-        member.program = program
+        member.program = Path(program)
         cluster.start(member)
         cluster.wait()
         print(f"        {member.name} upgraded", flush=True)

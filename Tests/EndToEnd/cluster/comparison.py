@@ -7,14 +7,14 @@ import random
 import shutil
 import subprocess
 
-from harness import COMPACT, Cluster, Failure, Member, Programs, Report, Server, StatusError, eventually, main, message
+from harness import COMPACT, Cluster, Failure, Node, Programs, Report, StatusError, eventually, main, message, plan_member, start_server
 
 
 def snapshots(programs: Programs, folder: str) -> list[str]:
     """Two of the same revision, with another value each."""
     files = []
     for value in (b"right", b"wrong"):
-        server = Server(programs.server, f"{folder}/{value.decode()}")
+        server = start_server(programs.server, f"{folder}/{value.decode()}")
         with server.client() as client:
             client.put(b"a", b"1")
             client.put(b"a", value)
@@ -26,14 +26,14 @@ def snapshots(programs: Programs, folder: str) -> list[str]:
     return files
 
 
-def restore(programs: Programs, member: Member, founders: str, file: str) -> None:
+def restore(programs: Programs, member: Node, founders: str, file: str) -> None:
     subprocess.run(
         [programs.ctl, "snapshot", "restore", file, "--data-dir", member.directory, "--name", member.name,
          "--initial-cluster", founders, "--initial-advertise-peer-urls", member.peer_url, "--bump-revision", "0"],
         check=True, capture_output=True, timeout=60)
 
 
-def refusal(member: Member) -> str:
+def refusal(member: Node) -> str:
     try:
         with member.client() as client:
             client.put(b"b", b"1")
@@ -45,22 +45,22 @@ def refusal(member: Member) -> str:
 def different(report: Report, programs: Programs, folder: str) -> None:
     right, wrong = snapshots(programs, folder)
     os.mkdir(f"{folder}/cluster")
-    members = [Member(programs.server, f"{folder}/cluster", f"m{number}") for number in (1, 2, 3)]
+    members = [plan_member(programs.server, f"{folder}/cluster", f"m{number}") for number in (1, 2, 3)]
     founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
     for member, file in zip(members, (right, right, wrong), strict=True):
         restore(programs, member, founders, file)
     check = ["--corrupt-check-time", "1s"]
     for member in members[:2]:
-        member.start(founders, more=check)
+        member.bootstrap(founders).start(*check)
     report.check(all(eventually(member.answers, 30) for member in members[:2]), "two of three serve")
     # As if its data had diverged after the bootstrap. Otherwise the peer handshake would already reject it.
     shutil.copy(f"{members[0].directory}/member/origin", f"{members[2].directory}/member/origin")
-    members[2].start(founders, more=["--initial-corrupt-check"])
+    members[2].bootstrap(founders).start("--initial-corrupt-check")
     code = members[2].wait(30)
     report.check(
         code == 1 and "found data inconsistency with peers" in members[2].log(),
         "a member with other data does not start where it compares", members[2].log()[-1500:])
-    members[2].start(founders, more=check)
+    members[2].bootstrap(founders).start(*check)
     accused = eventually(lambda: "CORRUPT" in refusal(members[0]).upper(), 30, 0.3)
     said = programs.run_ctl(members[0].port, "alarm", "list").stdout.decode()
     number = next(
@@ -71,7 +71,7 @@ def different(report: Report, programs: Programs, folder: str) -> None:
         "while they run the one that differs is accused, and writes are refused", f"{said} {number}")
     members[2].stop()
     os.remove(f"{members[2].directory}/member/db")
-    members[2].start(founders, more=["--initial-corrupt-check"])
+    members[2].bootstrap(founders).start("--initial-corrupt-check")
     report.check(
         eventually(members[2].answers, 30) and "no corruption" in members[2].log(),
         "without its database it starts with that of another", members[2].log()[-1500:])

@@ -12,7 +12,7 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Cluster, Failure, Member, Programs, Report, StatusError, eventually, main, optional_packages
+from harness import Cluster, Failure, Node, Programs, Report, StatusError, eventually, main, optional_packages
 
 with optional_packages():
     from harness import grpc
@@ -26,7 +26,7 @@ NO_LEADER = "etcdserver: no leader"
 class Caller(grpc.Connection):
     """Calls of one member by their names: `caller("KV.Put", key=b"a", value=b"b")`."""
 
-    def __init__(self, member: Member, timeout: float = 60) -> None:
+    def __init__(self, member: Node, timeout: float = 60) -> None:
         super().__init__(member.port, timeout)
 
     def __call__(self, method: str, headers: tuple = (), **fields) -> dict:
@@ -58,12 +58,12 @@ class Caller(grpc.Connection):
         return answer.get("TTL", 0)
 
 
-def ask(member: Member, method: str, headers: tuple = (), **fields) -> dict:
+def ask(member: Node, method: str, headers: tuple = (), **fields) -> dict:
     with Caller(member) as caller:
         return caller(method, headers, **fields)
 
 
-def refusal(member: Member, method: str, headers: tuple = (), **fields) -> tuple[int, str, float]:
+def refusal(member: Node, method: str, headers: tuple = (), **fields) -> tuple[int, str, float]:
     """Code and text of an error, and the seconds that it took."""
     began = time.monotonic()
     try:
@@ -73,11 +73,11 @@ def refusal(member: Member, method: str, headers: tuple = (), **fields) -> tuple
     return 0, "no error", time.monotonic() - began
 
 
-def number(member: Member) -> int:
+def number(member: Node) -> int:
     return ask(member, "Maintenance.Status")["header"]["member_id"]
 
 
-def has(member: Member, key: bytes) -> bool:
+def has(member: Node, key: bytes) -> bool:
     return bool(ask(member, "KV.Range", key=key, serializable=True).get("kvs"))
 
 
@@ -108,7 +108,7 @@ def leases(report: Report, cluster: Cluster, rng: random.Random) -> None:
 class Keeper(threading.Thread):
     """Renews a lease at whichever member answers, and notes when it was told that there is none."""
 
-    def __init__(self, members: list[Member], lease: int) -> None:
+    def __init__(self, members: list[Node], lease: int) -> None:
         super().__init__(daemon=True)
         self.members, self.lease, self.lost, self.is_over = members, lease, 0, False
         self.start()
@@ -266,7 +266,7 @@ def watches(report: Report, cluster: Cluster) -> None:
 # Pages
 
 
-def page(member: Member, path: str) -> tuple[int, str]:
+def page(member: Node, path: str) -> tuple[int, str]:
     try:
         with urllib.request.urlopen(member.url + path, timeout=60) as answer:
             return answer.status, answer.read().decode()

@@ -15,12 +15,13 @@ import threading
 import time
 
 from harness import (
-    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, WATCH, Cluster, Failure, Member,
-    Server, StatusError, fields, main, message, revision_of, wait_for)
+    COMPACT, DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, PUT, RANGE, WATCH, Cluster, Failure, Node, StatusError,
+    fields, main, message, revision_of, start_server, wait_for)
 from harness.disks import small_disk
 from harness.faults import Faults
 from harness.hosts import make_hosts
 from harness.slowdisk import is_on_disk, slow_disk
+from harness.stores import plan_server
 from harness.waiting import retrying
 from harness.web import metric
 
@@ -247,7 +248,7 @@ class Worker(threading.Thread):
                     server = self.rng.choice(servers)
                     with server.client() as client:
                         while not self.gate.is_closing and self.rng.random() > 0.005:
-                            self.one(client, isinstance(server, Replica))
+                            self.one(client, "replica-of" in server.settings)
                 except OSError:
                     time.sleep(0.01)
         except Exception as error:  # The main thread reports it.
@@ -363,7 +364,7 @@ class Lone:
         self.program, self.directory, self.life, self.rng = programs.server, os.path.join(folder, "data"), options.life, rng
 
     def start(self):
-        return [Server(self.program, self.directory)]
+        return [start_server(self.program, self.directory)]
 
     def live(self, seconds):
         time.sleep(min(self.rng.uniform(min(0.3, self.life / 4), self.life), max(0.1, seconds)))
@@ -397,11 +398,6 @@ class Several:
             print(f"        {self.faults.strike(kind)}", flush=True)
 
 
-class Replica(Server):
-    def answers(self):
-        return Member.answers(self)
-
-
 class WithReplica:
     """Adds a replica to a store. It is killed with the members, and twice more in each life."""
 
@@ -410,14 +406,15 @@ class WithReplica:
 
     def start(self):
         members = self.store.start()
-        self.replica = Replica(self.program, self.directory, more=[f"--replica-of={','.join(one.url for one in members)}"])
-        return [*members, self.replica]
+        self.replica = plan_server(self.program, self.directory).replicate(*(one.url for one in members))
+        self.replica.probe = Node.answers
+        return [*members, self.replica.start().ready()]
 
     def live(self, seconds):
         for _ in range(2):
             time.sleep(self.rng.uniform(0.1, 0.5))
             end_life([self.replica])
-            self.replica.start(wait=True)
+            self.replica.start().ready()
         self.store.live(seconds)
 
 
@@ -458,7 +455,7 @@ def record(report, store, options, rng, path):
         if options.evict:
             disk_waits += sum(metric(server.url, "needletail_disk_waits_total") for server in servers)
         if options.leases == "all":
-            members = [server for server in servers if isinstance(server, Member)]
+            members = [server for server in servers if server.bootstrap_flags]
             leased_commits += sum(member.metric("needletail_read_lease_commit_delay_seconds_count") for member in members)
         end_life(servers)
         gate.close()

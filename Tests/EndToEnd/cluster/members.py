@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from harness import Cluster, Failure, Member, Programs, Report, eventually, main
+from harness import Cluster, Failure, Node, Programs, Report, eventually, main, plan_member
 from harness.servers import ctl_timeouts
 
 
@@ -40,7 +40,7 @@ def settings(text: str) -> dict[str, str]:
     return {name: value.strip('"') for name, value in pairs}
 
 
-def ended(member: Member, seconds: float = 40) -> str:
+def ended(member: Node, seconds: float = 40) -> str:
     """What a member said that was to end by itself."""
     code = member.wait(seconds)
     return f"it goes on running:\n{member.log()[-1500:]}" if code is None else member.log()
@@ -54,16 +54,16 @@ def identity(ctl: Ctl, name: str) -> str:
     raise Failure(f"no member is called {name}")
 
 
-def fill(member: Member, megabytes: int) -> None:
+def fill(member: Node, megabytes: int) -> None:
     with member.client(timeout=60) as client:
         for part in range(megabytes):
             client.put_all({b"/fill/%06d/%03d" % (part, i): os.urandom(512) * 20 for i in range(100)})
 
 
-def join(report: Report, ctl: Ctl, cluster: Cluster, options: argparse.Namespace) -> Member:
+def join(report: Report, ctl: Ctl, cluster: Cluster, options: argparse.Namespace) -> Node:
     """A fourth member learns, is promoted, and has everything, while others write."""
     fill(cluster.members[0], options.megabytes)
-    new = Member(cluster.program, cluster.folder, "m4")
+    new = plan_member(cluster.program, cluster.folder, "m4")
     said = ctl("member", "add", "m4", "--learner", f"--peer-urls={new.peer_url}")
     told = settings(said)
     report.check(
@@ -80,7 +80,7 @@ def join(report: Report, ctl: Ctl, cluster: Cluster, options: argparse.Namespace
     writer = threading.Thread(target=write, daemon=True)
     writer.start()
     began = time.monotonic()
-    new.start(told["ETCD_INITIAL_CLUSTER"], told["ETCD_INITIAL_CLUSTER_STATE"])
+    new.bootstrap(told["ETCD_INITIAL_CLUSTER"], told["ETCD_INITIAL_CLUSTER_STATE"]).start()
     number = identity(ctl, "m4") if eventually(lambda: "m4" in ctl("member", "list"), 30) else ""
     answer = eventually(lambda: "promoted" in ctl.refusal("member", "promote", number), 60, 0.3)
     report.check(answer, "the learner is promoted once it has caught up", ctl.refusal("member", "promote", number) + new.log()[-1500:])
@@ -96,14 +96,14 @@ def join(report: Report, ctl: Ctl, cluster: Cluster, options: argparse.Namespace
     return new
 
 
-def remove(report: Report, ctl: Ctl, cluster: Cluster, member: Member) -> None:
+def remove(report: Report, ctl: Ctl, cluster: Cluster, member: Node) -> None:
     # As in etcd, a live member is removed only once the others have been connected for 5 s.
     number = identity(ctl, member.name)
     eventually(lambda: "unhealthy cluster" not in ctl.refusal("member", "remove", number), 30, 0.3)
     said = ended(member)
     report.check("permanently removed" in said, "a removed member ends and says why", said[-1500:])
     cluster.members.remove(member)
-    member.start(cluster.founders, "existing")
+    member.bootstrap(cluster.founders, "existing").start()
     said = ended(member)
     report.check("permanently removed" in said[-3000:], "it stays out when it is started again", said[-1500:])
 
@@ -114,11 +114,11 @@ def strangers(report: Report, ctl: Ctl, cluster: Cluster) -> None:
     victim.stop()
     aside = victim.directory + ".aside"
     os.rename(victim.directory, aside)
-    victim.start(cluster.founders, "existing")
+    victim.bootstrap(cluster.founders, "existing").start()
     said = ended(victim)
     report.check("remove the member, and add it again" in said, "a member whose directory is gone is refused", said[-1500:])
     shutil.rmtree(victim.directory, ignore_errors=True)
-    victim.start(cluster.founders, "new")
+    victim.bootstrap(cluster.founders, "new").start()
     said = ended(victim)
     report.check("different data directory than before" in said, "also where it founds the cluster anew", said[-1500:])
     shutil.rmtree(victim.directory)
@@ -129,12 +129,12 @@ def strangers(report: Report, ctl: Ctl, cluster: Cluster) -> None:
 
 
 def copies(report: Report, cluster: Cluster) -> None:
-    original, copy = cluster.followers()[0], Member(cluster.program, cluster.folder, "copy")
+    original, copy = cluster.followers()[0], plan_member(cluster.program, cluster.folder, "copy")
     original.stop()
     shutil.copytree(original.directory, copy.directory)
     cluster.start(original)
     cluster.wait()
-    copy.start(cluster.founders)
+    copy.bootstrap(cluster.founders).start()
     said = ended(copy)
     report.check(copy.wait(0) == 1 and "is a copy" in said, "a copy of a running member's directory is refused", said[-1500:])
     with original.client() as client:
@@ -175,12 +175,12 @@ def damaged(report: Report, cluster: Cluster) -> None:
 
 def other_cluster(report: Report, cluster: Cluster, folder: str) -> None:
     other = Cluster(cluster.program, f"{folder}/other", 1)
-    lost = Member(cluster.program, f"{folder}/other", "m9")
+    lost = plan_member(cluster.program, f"{folder}/other", "m9")
     # The other cluster's member list is asked for, and does not have it.
-    lost.start(f"m1={other.members[0].peer_url},m9={lost.peer_url}", "existing")
+    lost.bootstrap(f"m1={other.members[0].peer_url},m9={lost.peer_url}", "existing").start()
     said = ended(lost)
     report.check(lost.wait(0) == 1 and "member add" in said, "whoever was not added is told so", said[-1500:])
-    lost.start(f"m1={other.members[0].peer_url},m9={lost.peer_url}")
+    lost.bootstrap(f"m1={other.members[0].peer_url},m9={lost.peer_url}").start()
     is_told = eventually(lambda: "cluster ID mismatch" in lost.log(), 60)
     report.check(is_told and other.members[0].answers(), "a member of another cluster is refused", lost.log()[-1500:])
     lost.kill()

@@ -7,12 +7,12 @@ import statistics
 import time
 
 from harness import (
-    OK, PUT, UNAVAILABLE, Client, Cluster, Failure, Member, Programs, Report, StatusError, eventually, fields, main, put_request)
+    OK, PUT, UNAVAILABLE, Client, Cluster, Failure, Node, Programs, Report, StatusError, eventually, fields, main, put_request)
 
 STATUS = 16
 
 
-def leader_of(cluster: Cluster) -> Member | None:
+def leader_of(cluster: Cluster) -> Node | None:
     """Whom all take for the leader. StatusResponse {1: header {2: member id}, 4: leader}."""
     told = {}
     for member in cluster.members:

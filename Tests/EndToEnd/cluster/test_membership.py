@@ -5,8 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.procedures import FORCE, ctl, endpoint_flags
-from harness.servers import environment
-from harness.testbed import HOST, NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
+from harness.testbed import NO_RECONFIG_CHECK, TIMEOUT, Node, Testbed, initial_cluster, wait_for
 
 
 def wait_until_disconnected(node: Node, peer: Node) -> None:
@@ -169,10 +168,10 @@ def test_printed_variables_start_member(testbed: Testbed) -> None:
     printed = ctl(testbed, "member", "add", node.name, "--learner", f"--peer-urls={node.peer_url}", *endpoint_flags(leader))
     variables = dict(re.findall(r'^(ETCD_\w+)="(.*)"$', printed, re.MULTILINE))
 
-    url = f"http://{HOST}:{node.port}"
-    flags = [f"--data-dir={node.directory}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
-    flags += [f"--listen-peer-urls=http://{HOST}:{node.peer_port}", *node.flags]
-    node.launch([str(node.program), *flags], env=environment() | variables)
+    name = node.settings.pop("name")
+    del node.settings["initial-advertise-peer-urls"]
+    node.start(variables=variables)
+    node.name = name
     assert node.retry("kv/range", {"key": b"before", "serializable": True}).value == b"1"
     wait_for("the member to publish its name", lambda: node.name in [member.get("name") for member in leader.members()])
 

@@ -15,11 +15,11 @@ import time
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
 from harness import add_peer, add_server, eventually, main_beside_etcd, optional_packages, wait_for
+from harness.stores import start_store
 
 with optional_packages():
     import etcd3
     from etcd3 import exceptions
-    from harness.stores import Store
 
 
 def pair(found):
@@ -275,7 +275,7 @@ def same(report, name, ours, theirs):
 
 
 def run(report, options, folder, rng):
-    with Store(options.server) as server, Store(options.peer) as peer:
+    with start_store(options.server) as server, start_store(options.peer) as peer:
         clients = []
         for store in (server, peer):
             client = etcd3.client(port=store.port, timeout=30)

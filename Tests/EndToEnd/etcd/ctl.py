@@ -13,7 +13,7 @@ import urllib.request
 from harness import eventually, grpc, wait_for
 from harness.protobuf import Malformed, Schema
 from harness.servers import ctl_timeouts
-from harness.stores import Store
+from harness.stores import start_store
 
 ANSWERS = {"put": "PutResponse", "get": "RangeResponse", "del": "DeleteRangeResponse", "txn": "TxnResponse"}
 ANSWERS |= {"watch": "WatchResponse", "alarm": "AlarmResponse", "status": "StatusResponse"}
@@ -88,10 +88,10 @@ class Side:
     """One server, and what is its own: ids and ports, which stand under common names in what is compared."""
 
     def __init__(self, program, tool):
-        self.store, self.tool = Store(program, ["--bcrypt-cost=4"]), tool
+        self.store, self.tool = start_store(program, ["--bcrypt-cost=4"], wait=False), tool
 
     def ready(self, schema):
-        self.store.wait_until_ready()
+        self.store.ready()
         self.connection = grpc.Connection(self.store.port)
         header = schema.decode("RangeResponse", self.connection.call("/etcdserverpb.KV/Range", b"\x0a\x01x")[2])["header"]
         self.member = header.get("member_id", 0)
@@ -143,7 +143,7 @@ class Both:
     def close(self):
         for side in self.sides:
             side.connection.close()
-            side.store.remove()
+            side.store.close()
 
     # Commands
 
@@ -280,7 +280,7 @@ class Both:
         """What etcdctl has saved of Needletail makes a store again, with all that was in it."""
         side = self.sides[0]
         ctl = os.path.join(os.path.dirname(side.store.program), "needletailctl")
-        if side.store.kind != "needletail" or not os.access(ctl, os.X_OK):
+        if side.store.is_etcd or not os.access(ctl, os.X_OK):
             return
         data = os.path.join(folder, "restored")
         command = [ctl, "snapshot", "restore", os.path.join(folder, "server.snapshot"), "--data-dir", data]
@@ -288,7 +288,7 @@ class Both:
         if not self.report.check(done.returncode == 0, "needletailctl snapshot restore", f"    {done.stdout} {done.stderr}"):
             return
         request = self.schema.encode("RangeRequest", {"key": b"\0", "range_end": b"\0"})
-        with Store(side.store.program, data=data) as restored, grpc.Connection(restored.port) as connection:
+        with start_store(side.store.program, data=data) as restored, grpc.Connection(restored.port) as connection:
             answers = [one.call("/etcdserverpb.KV/Range", request)[2] for one in (connection, side.connection)]
         found = [self.schema.decode("RangeResponse", answer) for answer in answers]
         same = found[0].get("kvs") == found[1].get("kvs") and len(found[0].get("kvs", [])) > 10

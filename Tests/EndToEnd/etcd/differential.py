@@ -22,11 +22,11 @@ import traceback
 
 from harness import add_peer, add_server, main_beside_etcd, optional_packages
 from harness.servers import etcd_version, remove_all
+from harness.stores import start_store
 
 with optional_packages():
     from harness import grpc
     from harness.protobuf import Schema
-    from harness.stores import Store
     from etcd.executor import Difference, Executor, Near
     from etcd.generator import PROFILES, Generator, Rev
     from etcd.minimise import minimise
@@ -40,22 +40,22 @@ class Pair:
 
     def __init__(self, options):
         first = options.peer if options.replica else options.server
-        self.stores = [Store(program, ["--bcrypt-cost=4"]) for program in (first, options.peer)]
+        self.stores = [start_store(program, ["--bcrypt-cost=4"], wait=False) for program in (first, options.peer)]
         if options.replica:
             # The upstream comes last, and is only started and removed.
             upstream, peer = self.stores
-            upstream.wait_until_ready()
-            self.stores = [Store(options.server, [f"--replica-of={upstream.url}"]), peer, upstream]
+            upstream.ready()
+            self.stores = [start_store(options.server, [f"--replica-of={upstream.url}"], wait=False), peer, upstream]
         self.rejected = ("Maintenance.Alarm", "Maintenance.HashKV") if options.replica else ()
 
     def __enter__(self):
         for store in self.stores:
-            store.wait_until_ready()
+            store.ready()
         return self.stores[:2]
 
     def __exit__(self, *_):
         for store in self.stores:
-            store.remove()
+            store.close()
 
 
 class Result:
@@ -122,7 +122,7 @@ def rounds(numbers, answers, options):
                 result.failure = traceback.format_exc()
                 answers.put((number, profile, result))
         for store in coming.result().stores:
-            store.remove()
+            store.close()
 
 
 def compare(options):

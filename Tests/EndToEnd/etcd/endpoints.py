@@ -21,7 +21,7 @@ from typing import Any
 # The generated code of etcd3 0.12 is older than the C++ implementation of protobuf that some machines have.
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 
-from harness import Cluster, Failure, Member, Process, Programs, Report, eventually, main, optional_packages, skip_script
+from harness import Cluster, Failure, Node, Process, Programs, Report, eventually, main, optional_packages, plan_member, skip_script
 from harness.servers import debian_etcd
 
 with optional_packages():
@@ -31,7 +31,7 @@ with optional_packages():
 Outputs = Iterator[tuple[str, object]]
 
 
-def post(member: Member, path: str, body: bytes = b"{}") -> dict[str, Any]:
+def post(member: Node, path: str, body: bytes = b"{}") -> dict[str, Any]:
     """The gateway's answer; empty where there is none."""
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{member.url}/v3/{path}", body, 1) as answer:
@@ -59,10 +59,10 @@ class Side(Cluster):
         self.members.sort(key=lambda member: not self.leads(member))
 
     def wait(self, seconds: float = 40) -> None:
-        for member in filter(Member.alive, self.members):
+        for member in filter(Node.alive, self.members):
             require(lambda member=member: post(member, "kv/range", b'{"key":"eA=="}'), f"{member.directory} to answer")
 
-    def leads(self, member: Member) -> bool:
+    def leads(self, member: Node) -> bool:
         status = eventually(lambda: post(member, "maintenance/status"))
         return status.get("leader") == status["header"]["member_id"]
 
@@ -99,18 +99,18 @@ class Side(Cluster):
 
 def membership(side: Side) -> Outputs:
     yield "member list", side.member_list()
-    new = Member(side.program, side.folder, "m4")
+    new = plan_member(side.program, side.folder, "m4")
     added = side.run(f"member add m4 --peer-urls={new.peer_url}")
     yield "member add", sorted(re.split(r'[\n,"]', plain(added)))
     yield "member list before it starts", side.member_list()
-    new.start(re.search(r'ETCD_INITIAL_CLUSTER="(.*)"', added)[1], "existing", side.more)
+    new.bootstrap(re.search(r'ETCD_INITIAL_CLUSTER="(.*)"', added)[1], "existing").start(*side.more)
     side.members.append(new)
     yield "member list after it has joined", side.member_list()
     side.members.pop()
     yield from side.outputs(f"member remove {added.split()[1]}")
     yield "the removed member's exit code", new.wait()
     with side.python() as client:
-        member = client.add_member([Member(side.program, side.folder, "m5").peer_url])
+        member = client.add_member([plan_member(side.program, side.folder, "m5").peer_url])
         yield "etcd3: add_member", sorted(one.name for one in client.members)
         member.remove()
         yield "etcd3: remove", sorted(one.name for one in client.members)

@@ -9,7 +9,7 @@ import os
 import re
 import subprocess
 
-from harness import Failure, Server, main
+from harness import Failure, main, start_server
 from harness.servers import debian_etcd, environment, pip_etcd
 
 ALL = base64.b64encode(b"\0").decode()
@@ -126,7 +126,7 @@ def check_later(report, programs, name, file, directory, last):
     log = os.path.join(directory + "-logs", "new", "wal")
     done = restore(programs, file, directory, "--bump-revision=1000", "--mark-compacted", "--wal-dir", log)
     report.check(done.returncode == 0, f"{name}: restore to 1,000 revisions later", done.stderr.decode())
-    with Server(programs.server, directory) as copy:
+    with start_server(programs.server, directory) as copy:
         call = Gateway(copy)
         report.check(revision_of(call) == last + 1000, f"{name}: goes on from there", revision_of(call))
         report.check("compacted" in str(everything(call, last + 999)), f"{name}: nothing older is read")
@@ -139,7 +139,7 @@ def check_later(report, programs, name, file, directory, last):
 def check_etcd(report, programs, folder, program, rng):
     name = subprocess.run([program, "--version"], capture_output=True, text=True).stdout.split()[2]
     file, place = os.path.join(folder, f"{name}.db"), os.path.join(folder, name)
-    with Server(program, place) as server:
+    with start_server(program, place) as server:
         etcd = Gateway(server)
         leases = fill(etcd, rng)
         last = revision_of(etcd)
@@ -162,7 +162,7 @@ def check_etcd(report, programs, folder, program, rng):
         report.check(f"revision {last} restored".encode() in done.stdout, f"{name}: restore", done.stderr.decode())
         clean, said = programs.check(directory)
         report.check(clean, f"{name}: db check of it is clean", said)
-        with Server(programs.server, directory) as copy:
+        with start_server(programs.server, directory) as copy:
             compare(report, name, etcd, Gateway(copy), leases, compacted, last, rng)
             own = os.path.join(folder, f"{name}.snapshot")
             programs.run_ctl(copy.port, "snapshot", "save", own)
@@ -183,7 +183,7 @@ def users(report, programs, folder, program):
     """A store that asked for passwords goes on asking for them."""
     name = subprocess.run([program, "--version"], capture_output=True, text=True).stdout.split()[2]
     file, directory = os.path.join(folder, f"{name}-users.db"), os.path.join(folder, f"{name}-users")
-    with Server(program, directory + "-etcd") as server:
+    with start_server(program, directory + "-etcd") as server:
         def ctl(*arguments):
             done = subprocess.run([f"{program}ctl", f"--endpoints=127.0.0.1:{server.port}", *arguments], capture_output=True, text=True,
                                   env=environment() | {"ETCDCTL_API": "3"}, timeout=30)
@@ -196,7 +196,7 @@ def users(report, programs, folder, program):
             ctl(*words)
         server.stop()
     restore(programs, file, directory)
-    with Server(programs.server, directory) as copy:
+    with start_server(programs.server, directory) as copy:
         def get(key, *who):
             done = programs.run_ctl(copy.port, *who, "get", key, "--print-value-only")
             return done.stdout.decode().strip() or done.stderr.decode().strip()

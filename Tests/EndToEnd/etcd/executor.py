@@ -74,7 +74,7 @@ class Executor:
         self.explained, self.index = {}, 0
         self.watches = WatchStreams(self)
         # The same range in pieces, which these etcds don't have: its pieces must merge to the range's answer.
-        self.pieces = self.schema.methods["KV.RangeStream"][0] if server.kind == "needletail" else None
+        self.pieces = self.schema.methods["KV.RangeStream"][0] if not server.is_etcd else None
 
     def member(self, end):
         stream = end.start(self.schema.methods["Maintenance.Status"][0], b"")

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import sys
 
-from harness import Report, Server, main
+from harness import Report, main, start_server
 from harness.servers import VENV, debian_etcd
 
 
@@ -379,10 +379,10 @@ def library(report, folder, ports):
 
 def run(report, programs, folder, options, rng):
     # etcd allows every origin by default, and its CORS headers are compared too.
-    server = Server(programs.server, os.path.join(folder, "data"), more=["--cors=*"])
+    server = start_server(programs.server, os.path.join(folder, "data"), more=["--cors=*"])
     servers = [("needletail", server.port)]
     if program := debian_etcd():
-        etcd = Server(program, os.path.join(folder, "etcd"))
+        etcd = start_server(program, os.path.join(folder, "etcd"))
         servers.append(("etcd", etcd.port))
         compare(report, server.port, etcd.port)
         snapshots(report, server.port, etcd.port)

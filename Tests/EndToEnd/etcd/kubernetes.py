@@ -14,11 +14,11 @@ import sys
 import time
 
 from harness import Failure, add_peer, add_server, main_beside_etcd, optional_packages
+from harness.stores import start_store
 
 with optional_packages():
     from harness import grpc
     from harness.protobuf import Schema
-    from harness.stores import Store
 
 SCHEMA = Schema()
 KINDS = ["pods", "configmaps", "secrets", "leases", "events"]
@@ -36,12 +36,12 @@ class Cluster:
     """One store with its client: calls by method, latencies by operation, watches."""
 
     def __init__(self, program, folder):
-        self.store = Store(program, folder=folder)
-        self.name = self.store.kind
+        self.store = start_store(program, folder=folder, wait=False)
+        self.name = "etcd" if self.store.is_etcd else "needletail"
         self.latencies, self.watches = {}, {}
 
     def ready(self):
-        self.store.wait_until_ready()
+        self.store.ready()
         self.connection = grpc.Connection(self.store.port)
 
     def call(self, method, request, operation=None):

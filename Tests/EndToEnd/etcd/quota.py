@@ -12,10 +12,10 @@ import subprocess
 from harness import (
     OK, PUT, RESOURCE_EXHAUSTED, Client, Failure, add_peer, add_server, fields, main_beside_etcd, message, optional_packages,
     put_request, skip_script)
+from harness.stores import start_store
 
 with optional_packages():
     from harness import grpc
-    from harness.stores import Store
 
 QUOTA = 16 << 20
 FLAGS = [f"--quota-backend-bytes={QUOTA}"]
@@ -78,7 +78,7 @@ def step(store, name):
         with grpc.Connection(store.port) as connection:
             revision = str(status(connection)[2])
         # A defragmentation that overtakes etcd's removal gives nothing back; here it waits.
-        is_physical = name.endswith("physical") or store.kind == "etcd"
+        is_physical = name.endswith("physical") or store.is_etcd
         etcdctl(store, "compaction", revision, *(["--physical"] if is_physical else []))
     elif name == "defrag":
         etcdctl(store, "defrag")
@@ -86,18 +86,18 @@ def step(store, name):
         etcdctl(store, "alarm", "disarm")
     else:
         store.stop(*([9] if name == "kill" else []))
-        store.start(wait=True)
+        store.start().ready()
 
 
 def recover(report, program, filling, order):
     name = f"{os.path.basename(program)}, {filling}: {order.replace(' ', ', ')}"
-    with Store(program, more=FLAGS) as store:
+    with start_store(program, more=FLAGS) as store:
         first = fill(store, FILLINGS[filling])
         alarm = etcdctl(store, "alarm", "list")
         with grpc.Connection(store.port) as connection:
             used = status(connection)[1]
         # A put that still fits may be the one that splits pages.
-        is_within = used <= QUOTA + 64 * 1024 or store.kind == "etcd"
+        is_within = used <= QUOTA + 64 * 1024 or store.is_etcd
         report.check("NOSPACE" in alarm and is_within, f"{name}: full after {first} puts", (alarm, used))
         for word in order.split():
             step(store, word)
@@ -112,7 +112,7 @@ def recover(report, program, filling, order):
 
 def pipelined(report, program):
     """Many writers at once, each of which would fit by itself."""
-    with Store(program, more=FLAGS) as store:
+    with start_store(program, more=FLAGS) as store:
         with Client(store.port) as client:
             for at in range(900):
                 client.send(PUT, put_request(b"%d" % at, os.urandom(20_000)))
@@ -126,7 +126,7 @@ def pipelined(report, program):
 
 def in_use(report, program):
     """Right when a put is answered, and after a start."""
-    with Store(program) as store:
+    with start_store(program) as store:
         with grpc.Connection(store.port) as connection:
             for at in range(20):
                 before = status(connection)[1]

@@ -13,6 +13,7 @@ os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 from harness import add_server, main_beside_etcd, optional_packages
 from harness.protobuf import Schema
 from harness.servers import ROOT
+from harness.stores import start_store
 
 with optional_packages():
     import grpc
@@ -20,7 +21,6 @@ with optional_packages():
     from google.protobuf.descriptor import FieldDescriptor
     from grpc_reflection.v1alpha import reflection_pb2
     from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
-    from harness.stores import Store
 
 KINDS = {FieldDescriptor.TYPE_ENUM: "enum", FieldDescriptor.TYPE_MESSAGE: "message"} | {
     getattr(FieldDescriptor, "TYPE_" + kind.upper()): kind for kind in ("int64", "int32", "uint64", "uint32", "bool", "bytes", "string")
@@ -91,7 +91,7 @@ def newer(report, channel, services):
 def run(report, options, folder, rng):
     fresh = subprocess.run([sys.executable, os.path.join(ROOT, ".ci", "messages"), "--check"], capture_output=True, text=True, timeout=60)
     report.check(fresh.returncode == 0, "what was generated is of proto/", fresh.stderr)
-    with Store(options.server) as store, grpc.insecure_channel(f"127.0.0.1:{store.port}") as channel:
+    with start_store(options.server) as store, grpc.insecure_channel(f"127.0.0.1:{store.port}") as channel:
         told = ProtoReflectionDescriptorDatabase(channel)
         services = list(told.get_services())
         pool = descriptor_pool.DescriptorPool(told)

@@ -6,26 +6,22 @@ import os
 import re
 import socket
 import subprocess
+from pathlib import Path
 
-from harness import Failure, Process, Report, eventually, free_port, main
-from harness.servers import environment
+from harness import Node, Report, free_port, main
+from harness.stores import plan_in_folder
 
 LINES = ["enabled capabilities for version", "published", "ready to serve client requests"]
 
 
-class Started(Process):
+def start_exactly(
+    program: str, folder: str, *words: str, variables: dict[str, str] | None = None, waits: bool = True, name: str | None = None
+) -> Node:
     """The program with just these words and variables, in a folder of its own."""
-
-    count = 0
-
-    def __init__(self, program, folder, *words, variables=None, waits=True, name=None):
-        Started.count += 1
-        self.folder = os.path.join(folder, f"start-{Started.count}")
-        os.mkdir(self.folder)
-        super().__init__(os.path.join(self.folder, "output"))
-        self.launch([name or program, *words], executable=program, cwd=self.folder, env=environment() | (variables or {}))
-        if waits and not (eventually(lambda: LINES[2] in self.log() or not self.alive(), pause=0.01) and self.alive()):
-            raise Failure(f"{words} did not start:\n{self.log()[-2000:]}")
+    node = plan_in_folder(program, folder)
+    node.program, node.settings, node.options = Path(name or program), {}, {"executable": program}
+    node.start(*words, variables=variables)
+    return node.ready() if waits else node
 
 
 class UnixConnection(http.client.HTTPConnection):
@@ -52,7 +48,7 @@ def get(port, path, method="GET", body=None):
 
 
 def refused(report, program, folder, words, code, *parts, variables=None):
-    with Started(program, folder, *words, variables=variables, waits=False) as server:
+    with start_exactly(program, folder, *words, variables=variables, waits=False) as server:
         try:
             found = server.process.wait(60)
         except subprocess.TimeoutExpired:
@@ -77,7 +73,7 @@ def without_proc(report, programs, folder):
         return report.skip("a start without /proc", "no mounts of its own are to be had here")
     port = free_port()
     words = ["--name", "apart", "--listen-client-urls", f"http://127.0.0.1:{port}"]
-    with Started("unshare", folder, *apart[1:], program, *words, name="unshare") as server:
+    with start_exactly("unshare", folder, *apart[1:], program, *words, name="unshare") as server:
         report.check(get(port, "/health") == 200 and os.path.isdir(os.path.join(server.folder, "apart.needletail")),
                      "without /proc it takes its flags", server.log())
         put = subprocess.run([*apart, client, "--endpoints", f"127.0.0.1:{port}", "put", "a", "b"], capture_output=True, text=True)
@@ -89,17 +85,17 @@ def addresses(report, programs, folder):
     """Addresses as people write them, and what is left of a start that could not have its own."""
     program, port = os.path.abspath(programs.server), free_port()
     url = f"http://127.0.0.1:{port}"
-    with Started(program, folder, "--listen-client-urls", f"{url}, {url} ,", "--data-dir", "not/yet/there") as server:
+    with start_exactly(program, folder, "--listen-client-urls", f"{url}, {url} ,", "--data-dir", "not/yet/there") as server:
         report.check(get(port, "/health") == 200 and os.path.isdir(os.path.join(server.folder, "not/yet/there/member")),
                      "a URL may be given twice, with spaces; folders above the data directory are made", server.log())
         refused(report, program, folder, ["--listen-client-urls", url, "--data-dir", os.path.join(folder, "new")], 1, "Address already in use")
         report.check(not os.path.exists(os.path.join(folder, "new")), "a start whose port is taken leaves nothing behind")
     refused(report, program, folder, ["--initial-cluster-state", "existing", "--listen-client-urls", url], 1, "holds no store")
     for host in ("0.0.0.0", "[::]"):
-        with Started(program, folder, "--listen-client-urls", f"http://{host}:{port}") as server:
+        with start_exactly(program, folder, "--listen-client-urls", f"http://{host}:{port}") as server:
             found = [status(http.client.HTTPConnection(one, port, timeout=60), "/health") for one in ("127.0.0.1", "::1")]
             report.check(found == [200, 200], f"{host} is all addresses of both families", found)
-    with Started(program, folder, "--listen-client-urls", "http://localhost:0", "--max-request-bytes", "10485760") as server:
+    with start_exactly(program, folder, "--listen-client-urls", "http://localhost:0", "--max-request-bytes", "10485760") as server:
         port = int(re.search(r"listen-client-urls=http://localhost:(\d+)", server.log())[1])
         members = programs.run_ctl(port, "member", "list").stdout.decode()
         report.check(port and f"http://localhost:{port}" in members, "a port that the system chose is told", server.log() + members)
@@ -114,7 +110,7 @@ def wrong_combinations(report: Report, program: str, folder: str) -> None:
     port, peer = free_port(), f"http://127.0.0.1:{free_port()}"
     common = ["--listen-client-urls", f"http://127.0.0.1:{port}", "--listen-peer-urls", peer]
     old, new = os.path.join(folder, "existing"), os.path.join(folder, "never")
-    with Started(program, folder, *common, "--data-dir", old) as server:
+    with start_exactly(program, folder, *common, "--data-dir", old) as server:
         server.stop()
     for flag, advice in [
         # An empty label: no name server is asked for it.
@@ -126,7 +122,7 @@ def wrong_combinations(report: Report, program: str, folder: str) -> None:
         ("--auth-token=bogus", "use simple"),
     ]:
         refused(report, program, folder, [*common, "--data-dir", new, flag], 1, advice)
-        with Started(program, folder, *common, "--data-dir", old, flag) as server:
+        with start_exactly(program, folder, *common, "--data-dir", old, flag) as server:
             warned = any(" warn " in line and advice in line for line in server.log().splitlines())
             report.check(warned and get(port, "/health") == 200, "… and an existing member serves, with a warning", server.log())
     report.check(not os.path.exists(new), "none of these refusals leaves a directory")
@@ -159,7 +155,7 @@ def run(report, programs, folder, options, rng):
     urls = f"http://127.0.0.1:{first},http://127.0.0.1:{second},unix://client.sock"
     words = ["-name=one", "--listen-client-urls", urls, "--listen-metrics-urls", f"http://127.0.0.1:{metrics},unix://metrics.sock",
              "--unsafe-no-fsync", "--strict-reconfig-check=true", "--auto-tls", "--wal-dir", "wal"]
-    with Started(link, folder, *words, variables={"ETCD_NAME": "two", "ETCD_MAX_TXN_OPS": "1", "ETCD_NONSENSE": "1"}, name="etcd") as server:
+    with start_exactly(link, folder, *words, variables={"ETCD_NAME": "two", "ETCD_MAX_TXN_OPS": "1", "ETCD_NONSENSE": "1"}, name="etcd") as server:
         output = server.log()
         report.check(all(line in output for line in LINES), "under etcd's name it logs its three lines", output)
         warned = [line for line in output.splitlines() if " warn " in line and not re.search("slow|took|io_uring is unavailable", line)]
@@ -185,13 +181,13 @@ def run(report, programs, folder, options, rng):
         report.check(server.stop() == 0 and os.listdir(wal), "the log lies in --wal-dir, and it stops with 0", server.log()[-1000:])
         report.check(not os.path.exists(client) and not os.path.exists(other), "sockets are taken away")
         data = os.path.join(server.folder, "one.needletail")
-        with Started(program, folder, "--data-dir", data, "--listen-client-urls", f"http://127.0.0.1:{first}") as again:
+        with start_exactly(program, folder, "--data-dir", data, "--listen-client-urls", f"http://127.0.0.1:{first}") as again:
             report.check(get(first, "/v3/kv/range", "POST", '{"key":"YQ=="}') == 200 and again.stop() == 0,
                          "without --wal-dir it finds the log there")
         refused(report, program, folder, ["--data-dir", data, "--wal-dir", "elsewhere", "--listen-client-urls", f"http://127.0.0.1:{first}"], 1, "the write-ahead log is in", wal)
 
     calls, pages = free_port(), free_port()
-    with Started(program, folder, "--listen-client-urls", f"http://127.0.0.1:{calls}", "--listen-client-http-urls", f"http://127.0.0.1:{pages}",
+    with start_exactly(program, folder, "--listen-client-urls", f"http://127.0.0.1:{calls}", "--listen-client-http-urls", f"http://127.0.0.1:{pages}",
                  "--log-format", "json", "--log-outputs", "stderr,lines.log", "--log-level", "debug", "--metrics=extensive") as server:
         found = [get(calls, "/health"), get(pages, "/health"), get(pages, "/v3/kv/put", "POST", '{"key":"YQ=="}')]
         report.check(found == [404, 200, 200], "HTTP has a listener of its own where it is given one", found)
@@ -210,7 +206,7 @@ def run(report, programs, folder, options, rng):
     with open(path, "w") as file:
         file.write(f"name: 'from-file'\nlisten-client-urls: http://127.0.0.1:{port}\nmax-txn-ops: 1\nnonsense: [1, 2]\n"
                    "client-transport-security:\n  auto-tls: true\n")
-    with Started(program, folder, "--name", "flag", variables={"ETCD_CONFIG_FILE": path, "ETCD_MAX_TXN_OPS": "100"}) as server:
+    with start_exactly(program, folder, "--name", "flag", variables={"ETCD_CONFIG_FILE": path, "ETCD_MAX_TXN_OPS": "100"}) as server:
         output = server.log()
         report.check(
             "loaded server configuration" in output and os.path.isdir(os.path.join(server.folder, "from-file.needletail")),

@@ -13,11 +13,11 @@ import time
 
 from harness import ANSWER, OK, RANGE, WATCH, Client, add_server, main_beside_etcd, message, optional_packages, wait_for
 from harness.servers import debian_etcd
+from harness.stores import start_store
 
 with optional_packages():
     from harness import grpc
     from harness.protobuf import Schema
-    from harness.stores import Store
 
 SCHEMA = Schema()
 KEEP_ALIVE, LOCK, OBSERVE, CANCEL, END = 10, 48, 53, 15, 2
@@ -145,7 +145,7 @@ def stopped_http(answer, is_streaming):
 
 
 def stop(report, program):
-    with Store(program) as store:
+    with start_store(program) as store:
         with grpc.Connection(store.port) as setup:
             for lease in (7, 8, 9, 10):
                 call(setup, "grant", "LeaseGrantRequest", ID=lease, TTL=100)
@@ -210,7 +210,7 @@ def wait_until_all_wait(port, calls, streams):
 
 def work_goes_on(report, program):
     """Puts and large ranges that a stop meets are answered, or their clients hear of it."""
-    with Store(program, ["--stop-timeout=60000"]) as store:
+    with start_store(program, ["--stop-timeout=60000"]) as store:
         value = random.Random(1).randbytes(1_000_000)
         with Client(store.port) as client:
             for i in range(24):
@@ -269,7 +269,7 @@ def put_until_told(connection, outcomes):
 
 
 def run(report, options, folder, rng):
-    with Store(options.server) as store:
+    with start_store(options.server) as store:
         ours = half_closed(store)
         frames, stream = one_frame_watch(store)
         report.check(
@@ -277,7 +277,7 @@ def run(report, options, folder, rng):
             "native: a watch of one frame goes on until it is cancelled", frames)
     peer = debian_etcd()
     if peer:
-        with Store(peer) as store:
+        with start_store(peer) as store:
             theirs = half_closed(store)
         for name, found in ours.items():
             report.check(found == theirs[name], f"gRPC: after {name} and no more: as etcd", f"{found}\n{theirs[name]}")

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from etcd.test_ctl_against_etcd import FAST_ELECTION, Etcd, Tool
+from etcd.test_ctl_against_etcd import FAST_ELECTION, Tool, start_etcd
 from harness.launcher import Launcher, etcd, launching
 from harness.node import run
 
@@ -146,7 +146,7 @@ def test_deletion_of_several_listings(launcher: Launcher) -> None:
 
 
 def test_user_of_one_prefix_over_tls(launcher: Launcher, certificates: Path) -> None:
-    server = Etcd(launcher, str(launcher.programs / "needletail"), certificates)
+    server = start_etcd(launcher, str(launcher.programs / "needletail"), certificates)
     for command in ("user add app:secret", "role add app", "user grant-role app app", "role grant-permission app readwrite app/ --prefix"):
         server.ctl(*command.split())
     store = Store(server.anonymous)

@@ -15,7 +15,7 @@ import subprocess
 import urllib.parse
 import urllib.request
 
-from harness import Server, add_peer, add_server, eventually, main_beside_etcd, wait_for
+from harness import add_peer, add_server, eventually, main_beside_etcd, start_server, wait_for
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 NAMES = ["a", "b", "c", "_h"]
@@ -30,7 +30,7 @@ class Side:
     """One server; `ahead` is how far its indexes are before those of the server under test."""
 
     def __init__(self, program, folder):
-        self.server = Server(program, os.path.join(folder, f"v2-{os.path.basename(program)}"), more=["--enable-v2"])
+        self.server = start_server(program, os.path.join(folder, f"v2-{os.path.basename(program)}"), more=["--enable-v2"])
         self.ahead = 0
         self.connect()
 
@@ -216,12 +216,12 @@ def restarts(report, side):
     asks = [("/", [("recursive", "true")]), ("/kept", [("wait", "true"), ("waitIndex", str(index))])]
     before = [side.ask("GET", *one) for one in asks]
     side.server.kill()
-    side.server.start(wait=True)
+    side.server.start().ready()
     side.connect()
     again = [side.ask("GET", *one)[::2] for one in asks]
     report.check(again == [one[::2] for one in before], "a SIGKILL loses nothing")
     code = side.server.stop(signal.SIGTERM)
-    side.server.start(wait=True)
+    side.server.start().ready()
     side.connect()
     again = [side.ask("GET", *one)[::2] for one in asks]
     report.check(code == 0 and again == [one[::2] for one in before], "nor does a stop")

@@ -6,13 +6,13 @@ import json
 import random
 from typing import Any
 
-from harness import Cluster, Member, Programs, Report, eventually, free_port, main
+from harness import Cluster, Node, Programs, Report, eventually, free_port, main, plan_member
 
 FLAGS = ["--enable-v2", "--strict-reconfig-check=false"]
 Answer = tuple[int, Any]
 
 
-def send(member: Member, method: str, path: str, body: object = None) -> http.client.HTTPConnection:
+def send(member: Node, method: str, path: str, body: object = None) -> http.client.HTTPConnection:
     connection = http.client.HTTPConnection("127.0.0.1", member.port, timeout=30)
     connection.request(method, f"/v2/{path}", None if body is None else json.dumps(body), {"Content-Type": "application/json"})
     return connection
@@ -25,11 +25,11 @@ def receive(connection: http.client.HTTPConnection) -> Answer:
     return answer.status, json.loads(text) if text.startswith("{") else text
 
 
-def ask(member: Member, method: str, path: str, body: object = None) -> Answer:
+def ask(member: Node, method: str, path: str, body: object = None) -> Answer:
     return receive(send(member, method, path, body))
 
 
-def leader_first(cluster: Cluster) -> list[Member]:
+def leader_first(cluster: Cluster) -> list[Node]:
     return sorted(cluster.members, key=lambda member: ask(member, "GET", "stats/self")[1]["state"] != "StateLeader")
 
 
@@ -76,7 +76,7 @@ def leaders_death(report: Report, cluster: Cluster) -> None:
 
 def membership(report: Report, cluster: Cluster) -> None:
     leader, follower, _ = leader_first(cluster)
-    new = Member(cluster.program, cluster.folder, "m4")
+    new = plan_member(cluster.program, cluster.folder, "m4")
     first = [f"http://127.0.0.1:{free_port()}"]
     status, added = ask(follower, "POST", "members", {"peerURLs": first})
     report.check(status == 201 and added["peerURLs"] == first, "a follower adds a member", added)
@@ -89,7 +89,7 @@ def membership(report: Report, cluster: Cluster) -> None:
         found = ask(follower, method, target, {"peerURLs": urls})
         report.check(found[0] == wanted, f"{method} {target} with {urls} is {wanted}", found)
     cluster.wait()
-    new.start(f"{cluster.founders},m4={new.peer_url}", "existing", FLAGS)
+    new.bootstrap(f"{cluster.founders},m4={new.peer_url}", "existing").start(*FLAGS)
     report.check(eventually(new.answers) and ask(new, "GET", "keys/next")[0] == 200, "it joins, and has the keys", new.log())
     codes = [ask(leader, "DELETE", path)[0] for _ in range(2)]
     report.check(codes == [204, 410] and new.wait() == 0, "it is removed for good, and stops", codes)

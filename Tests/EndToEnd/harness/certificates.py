@@ -26,7 +26,7 @@ def make_key(path: Path, algorithm: str) -> Path:
 
 def make_certificates(directory: Path) -> Path:
     """The EC certificates that the Swift tests use too, and a self-signed RSA and Ed25519 one."""
-    subprocess.run([Path(ROOT, "Tests/Support/certificates.sh"), directory], check=True, timeout=120)
+    subprocess.run([Path(ROOT, "Tests/Unit/Support/TestSupport/certificates.sh"), directory], check=True, timeout=120)
     for name, algorithm in (("rsa", "rsa:2048"), ("ed25519", "ed25519")):
         openssl("req", "-x509", "-newkey", algorithm, "-nodes", "-subj", f"/CN={name}", "-keyout", directory / f"{name}.key",
                 "-out", directory / f"{name}.pem")

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 
-from .servers import Server
+from .servers import Process
 
 
 def run_tool(*command: str) -> None:
@@ -33,7 +33,7 @@ def small_disk(kind: str, folder: str, mib: int) -> Iterator[str]:
     try:
         yield path
     finally:
-        for server in list(Server.running):
+        for server in list(Process.running):
             if server.directory.startswith(path):
                 server.kill()
         subprocess.run(["umount", path], capture_output=True)

@@ -8,14 +8,15 @@ import signal
 import time
 from collections.abc import Callable
 
-from .clusters import Cluster, Member
+from .clusters import Cluster
 from .disks import run_tool, take_space
 from .hosts import losing
 from .native import Failure, StatusError, message
+from .node import Node
 from .waiting import eventually
 
 MOVE_LEADER, MEMBER_ADD, MEMBER_REMOVE = 23, 33, 34
-Fault = Callable[[Member], str]
+Fault = Callable[[Node], str]
 
 
 class Faults:
@@ -36,10 +37,10 @@ class Faults:
     def last(self) -> None:
         time.sleep(self.rng.uniform(0.3, 3) * self.election)
 
-    def others(self, member: Member) -> list[Member]:
+    def others(self, member: Node) -> list[Node]:
         return [other for other in self.cluster.members if other is not member]
 
-    def kill(self, member: Member) -> str:
+    def kill(self, member: Node) -> str:
         """Alone, with another one, or with all."""
         others = self.others(member)
         members = [member, *self.rng.sample(others, self.rng.choice((0, 0, 0, 1, len(others))))]
@@ -52,19 +53,19 @@ class Faults:
             self.cluster.start(each)
         return " and ".join(sorted(each.name for each in members)) + " killed"
 
-    def pause(self, member: Member) -> str:
+    def pause(self, member: Node) -> str:
         member.process.send_signal(signal.SIGSTOP)
         self.last()
         member.process.send_signal(signal.SIGCONT)
         return f"{member.name} stood still"
 
-    def deafen(self, member: Member) -> str:
+    def deafen(self, member: Node) -> str:
         member.relay.cut(True)
         self.last()
         member.relay.cut(False)
         return f"{member.name} heard nobody"
 
-    def mute(self, member: Member) -> str:
+    def mute(self, member: Node) -> str:
         others = self.others(member)
         deaf = self.rng.sample(others, self.rng.randint(1, len(others)))
         for other in deaf:
@@ -74,14 +75,14 @@ class Faults:
             other.relay.deaf_to = set()
         return f"{member.name} was not heard by {' and '.join(other.name for other in deaf)}"
 
-    def transfer(self, _: Member) -> str:
+    def transfer(self, _: Node) -> str:
         heir = self.rng.choice(self.cluster.followers())
         # Another may have been elected meanwhile.
         with contextlib.suppress(StatusError), self.cluster.leader().client() as client:
             client.call(MOVE_LEADER, message(f1=heir.status()[0]))
         return f"{heir.name} was asked to lead"
 
-    def replace(self, member: Member) -> str:
+    def replace(self, member: Node) -> str:
         number = member.status()[0]
         member.kill()
         shutil.rmtree(member.directory)
@@ -90,7 +91,7 @@ class Faults:
         self.cluster.start(member, "existing")
         return f"{member.name} was replaced"
 
-    def change(self, member: Member, method: int, body: bytes, done: str) -> None:
+    def change(self, member: Node, method: int, body: bytes, done: str) -> None:
         """Until the others are healthy enough for it. `done`: what they say where an earlier try has made it."""
 
         def attempt() -> bool:
@@ -106,7 +107,7 @@ class Faults:
 
     # For members that have a host each.
 
-    def lose_packets(self, member: Member) -> str:
+    def lose_packets(self, member: Node) -> str:
         others = self.others(member)
         some = self.rng.sample(others, self.rng.randint(1, len(others)))
         way = self.rng.choice(("to", "from"))
@@ -114,7 +115,7 @@ class Faults:
             self.last()
         return f"{member.name} lost its packets {way} {' and '.join(other.name for other in some)}"
 
-    def isolate(self, _: Member) -> str:
+    def isolate(self, _: Node) -> str:
         """The leader, until another leads. Its clients still reach it."""
         leader = self.cluster.leader()
         number, others = leader.status()[0], self.others(leader)
@@ -126,7 +127,7 @@ class Faults:
 
     # For members that have a file system each.
 
-    def fill_disk(self, member: Member) -> str:
+    def fill_disk(self, member: Node) -> str:
         """It starts anew there, since a log that is open has its room."""
         ballast = os.path.join(os.path.dirname(member.directory), "ballast")
         take_space(ballast)
@@ -139,7 +140,7 @@ class Faults:
             raise Failure(f"{member.name} ended on a full disk:\n{member.log()[-2000:]}")
         return f"{member.name}'s disk was full"
 
-    def stall_disk(self, member: Member) -> str:
+    def stall_disk(self, member: Node) -> str:
         disk = os.path.dirname(member.directory)
         if not os.path.ismount(disk):
             raise Failure(f"{member.name} has no file system of its own")

@@ -1,4 +1,4 @@
-"""One server of a pytest function. A `Testbed` or a `Launcher` owns it."""
+"""One server. In a pytest function a `Testbed` or a `Launcher` owns it. Scripts get theirs from stores.py and clusters.py."""
 
 import base64
 import json
@@ -7,13 +7,15 @@ import signal
 import ssl
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
+from .hosts import Host
+from .native import STATUS, Client, Failure, fields
 from .ports import free_port
 from .relay import Relay
 from .servers import Process, environment
@@ -69,7 +71,7 @@ class Setting:
 
 
 class Node(Process):
-    """A member or a replica. It keeps its ports across restarts."""
+    """A member or a replica, of Needletail or etcd. It keeps its ports across restarts."""
 
     name = Setting("name")
     directory = Setting("data-dir")
@@ -77,11 +79,13 @@ class Node(Process):
 
     def __init__(
         self, program: Path, folder: Path, name: str, flags: Sequence[str] = (), scheme: str = "http", peer_scheme: str = "http",
+        host: Host | None = None,
     ) -> None:
         super().__init__(str(folder / f"{name}.log"))
         self.program, self.folder, self.cwd = program, folder, folder
         self.port, self.peer_port = free_port(), free_port()
-        self.url, peer_url = f"{scheme}://{HOST}:{self.port}", f"{peer_scheme}://{HOST}:{self.peer_port}"
+        self.host, self.address = host, host.address if host else HOST
+        self.url, peer_url = f"{scheme}://{self.address}:{self.port}", f"{peer_scheme}://{self.address}:{self.peer_port}"
         # The command line has the settings, the bootstrap flags and the flags, in this order.
         self.settings = {
             "name": name, "data-dir": str(folder / name), "listen-client-urls": self.url, "advertise-client-urls": self.url,
@@ -91,7 +95,11 @@ class Node(Process):
         # Environment variables for every start.
         self.variables: dict[str, str] = {}
         # A command that runs the server, such as `nsenter`.
-        self.wrapper: Sequence[str] = ()
+        self.wrapper: Sequence[str] = host.prefix if host else ()
+        # Further arguments of `Popen` for every start.
+        self.options: dict[str, Any] = {}
+        # What `ready` waits for.
+        self.probe: Callable[[Node], object] = Node.is_healthy
         self.tls: ssl.SSLContext | None = None
         # For proxies and other helpers that end with the member.
         self.cleanup = ExitStack()
@@ -107,6 +115,10 @@ class Node(Process):
     def data(self) -> Path:
         return self.cwd / self.directory
 
+    @property
+    def is_etcd(self) -> bool:
+        return self.program.name.startswith("etcd")
+
     @cached_property
     def relay(self) -> Relay:
         """In a `Testbed`, the member's peers reach it through this."""
@@ -117,6 +129,10 @@ class Node(Process):
         for flag in ("listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"):
             self.settings.pop(flag, None)
         self.settings["replica-of"] = ",".join(urls)
+        return self
+
+    def bootstrap(self, cluster: str, state: str = "new") -> Self:
+        self.bootstrap_flags = [f"--initial-cluster={cluster}", f"--initial-cluster-state={state}"]
         return self
 
     def start(
@@ -131,7 +147,7 @@ class Node(Process):
             arguments = [f"--config-file={file}"]
         arguments += [*self.bootstrap_flags, *self.flags, *flags, *more]
         self.launch([*self.wrapper, *wrapper, program or str(self.program), *arguments],
-                    cwd=self.cwd, env=environment() | self.variables | dict(variables or {}), pass_fds=pass_fds)
+                    cwd=self.cwd, env=environment() | self.variables | dict(variables or {}), pass_fds=pass_fds, **self.options)
         return self
 
     def launch(self, command: Sequence[str], **options: Any) -> None:
@@ -143,6 +159,9 @@ class Node(Process):
             self.kill()
         self.cleanup.close()
 
+    def remove(self) -> None:
+        self.close()
+
     def assert_running(self) -> None:
         assert self.alive(), f"{self} exited with status {self.process.returncode}:\n{self.output()[-1500:]}"
 
@@ -152,11 +171,21 @@ class Node(Process):
             # On a busy machine, the member's other threads keep serving until the thread that got the signal is scheduled.
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
+    def client(self, **options: Any) -> Client:
+        """A client of the native protocol."""
+        return Client(self.port, address=self.address, **options)
+
+    def status(self) -> tuple[int, int]:
+        """The member's ID and its leader's."""
+        with self.client() as client:
+            answer: dict[int, Any] = dict(fields(client.call(STATUS)))
+        return int(dict(fields(answer[1]))[2]), answer.get(4, 0)
+
     def call(self, path: str, body: dict[str, Any] | None = None, token: str = "", timeout: float = 20, **headers: str) -> Response:
         """POST /v3/PATH. Bytes in the body are sent as base64."""
         headers |= {"Authorization": token} if token else {}
         try:
-            with exchange(self.port, f"/v3/{path}", to_json(body or {}), self.tls, timeout, headers) as response:
+            with exchange(self.port, f"/v3/{path}", to_json(body or {}), self.tls, timeout, headers, self.address) as response:
                 message = json.loads(response.readline())
                 return Response(response.status, message.get("result", message))
         except (*NO_RESPONSE, ValueError) as error:
@@ -225,7 +254,7 @@ class Node(Process):
     def request(self, path: str, body: Mapping[str, Any] | None = None) -> int:
         """The HTTP status, or 0 if there was no response. Bytes in the body are sent as base64."""
         try:
-            with exchange(self.port, path, None if body is None else to_json(body), self.tls) as response:
+            with exchange(self.port, path, None if body is None else to_json(body), self.tls, address=self.address) as response:
                 return response.status
         except NO_RESPONSE:
             return 0
@@ -233,7 +262,7 @@ class Node(Process):
     def get(self, path: str) -> tuple[int, str]:
         """The status and body of a GET. Status 0 means no response."""
         try:
-            with exchange(self.port, path, tls=self.tls, timeout=20) as response:
+            with exchange(self.port, path, tls=self.tls, timeout=20, address=self.address) as response:
                 return response.status, response.read().decode()
         except NO_RESPONSE:
             return 0, ""
@@ -245,6 +274,13 @@ class Node(Process):
     def metric(self, pattern: str) -> float | None:
         """The value of the first series that matches. Metrics need neither credentials nor a quorum."""
         return find_metric(self.page("/metrics"), pattern)
+
+    def is_healthy(self) -> bool:
+        return self.request("/health") == 200
+
+    def answers(self) -> bool:
+        """Whether a linearizable read succeeds. Unlike the health check, it does so under the alarm NOSPACE."""
+        return bool(self.call("kv/range", {"key": b"x"}, timeout=10))
 
     def is_leader(self) -> bool:
         return self.metric("etcd_server_is_leader") == 1
@@ -258,13 +294,19 @@ class Node(Process):
         return bool(self.alive())
 
     def exit_status(self) -> int | None:
-        """Waits until the member has exited or is healthy. None: it is healthy."""
-        assert eventually(lambda: not self.alive() or self.request("/health") == 200, TIMEOUT), self.output()
+        """Waits until the member has exited or is ready. None: it is ready."""
+        self._settle(TIMEOUT)
         return None if self.alive() else self.wait()
 
-    def ready(self) -> Self:
-        assert self.exit_status() is None, self.output()
+    def ready(self, seconds: float = TIMEOUT) -> Self:
+        self._settle(seconds)
+        if not self.alive():
+            raise Failure(f"{self.program} exited with status {self.process.returncode}:\n{self.output()}")
         return self
+
+    def _settle(self, seconds: float) -> None:
+        if not eventually(lambda: not self.alive() or self.probe(self), seconds, 0.01):
+            raise Failure(f"{self.program} was not ready within {seconds:g} s:\n{self.output()}")
 
     def wait_for_log(self, *texts: str) -> None:
         """Waits for a line that has all the texts. The member must keep running."""

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 from . import crashes
 from .native import Failure, StatusError
-from .servers import Programs, Server, debian_etcd, new_crashes, pip_etcd, remove_all
+from .servers import Process, Programs, debian_etcd, new_crashes, pip_etcd, remove_all
 
 NAME = os.path.basename(sys.argv[0])
 
@@ -145,9 +145,9 @@ def execute(title: str, options: argparse.Namespace, run: Callable[[Report, str]
     report.is_timed = options.timed
     parent = spacious_memory_directory() if in_memory and not options.timed else None
     folder = tempfile.mkdtemp(prefix="needletail-test-", dir=parent)
-    Server.log_folder = os.path.join(folder, "logs")
-    os.mkdir(Server.log_folder)
-    crashes.record_in(os.path.join(Server.log_folder, "crashes"))
+    Process.log_folder = os.path.join(folder, "logs")
+    os.mkdir(Process.log_folder)
+    crashes.record_in(os.path.join(Process.log_folder, "crashes"))
     print(f"{NAME}: {title} (seed {options.seed})", flush=True)
     try:
         run(report, folder)

@@ -1,8 +1,7 @@
-"""The programs as running processes: Needletail and etcd on free ports of this machine. None outlives its script."""
+"""The programs under test, and their processes. None outlives its test."""
 
 import atexit
 import glob
-import http.client
 import os
 import shutil
 import signal
@@ -10,10 +9,10 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from typing import Self
 
 from . import crashes
-from .native import Client, Failure
-from .ports import free_port
+from .native import Failure
 
 ROOT = os.path.normpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
 VENV = os.path.join(ROOT, ".venv-test")
@@ -88,6 +87,8 @@ class Process:
     """A program that goes on running, with its output in a file."""
 
     running: set["Process"] = set()
+    # Where a script's servers log: never on the disk under test.
+    log_folder: str
 
     def __init__(self, log_path: str) -> None:
         self.log_path = log_path
@@ -104,7 +105,7 @@ class Process:
         self.started = time.monotonic()
         Process.running.add(self)
 
-    def __enter__(self) -> "Process":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -182,83 +183,6 @@ class Process:
     def remove(self) -> None:
         """Ends it, whatever it does, and takes away what it was given."""
         self.kill()
-
-
-class Server(Process):
-    """A running server, Needletail or etcd as its name says. Its log goes to a folder of its own, never to the disk
-    under test."""
-
-    log_folder: str
-    count = 0
-
-    def __init__(
-        self,
-        program: str,
-        directory: str,
-        wait: bool = True,
-        more: Sequence[str] = (),
-        log_path: str | None = None,
-        **options,
-    ) -> None:
-        Server.count += 1
-        super().__init__(
-            log_path or os.path.join(Server.log_folder, f"{Server.count:04}-{os.path.basename(directory)}.log")
-        )
-        self.program, self.directory, self.more, self.options = program, directory, list(more), options
-        self.kind = "etcd" if os.path.basename(program).startswith("etcd") else "needletail"
-        self.start(wait)
-
-    def start(self, wait: bool = False) -> None:
-        """Also again, on the same directory and another port."""
-        self.port = free_port()
-        self.url = f"http://127.0.0.1:{self.port}"
-        command = [self.program, "--data-dir", self.directory, "--listen-client-urls", self.url]
-        command += ["--advertise-client-urls", self.url]
-        if self.kind == "etcd":
-            peer = f"http://127.0.0.1:{free_port()}"
-            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
-            command += ["--initial-cluster", f"default={peer}", "--log-level=error"]
-        self.launch(command + self.more, **self.options)
-        if wait:
-            self.wait_until_ready()
-
-    def answers(self) -> bool:
-        """Whether Needletail is healthy, or etcd answers a read that a leader confirms."""
-        if self.kind == "needletail":
-            with self.client(timeout=5) as client:
-                client.health()
-            return True
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)
-        try:
-            connection.request("POST", "/v3/kv/range", '{"key":"eA=="}')
-            return connection.getresponse().status == 200
-        finally:
-            connection.close()
-
-    def has_lost_port(self) -> bool:
-        # Needletail starts without its default peer URL, so that line must not hide the real cause of an exit.
-        lines = self.output().lower().splitlines()
-        return any("address already in use" in line and "default peer url" not in line for line in lines)
-
-    def wait_until_ready(self, timeout: float = 90, pause: float = 0.01) -> float:
-        """Seconds from the start to the first answer. A port that was free when it was drawn may not be any more."""
-        deadline, starts = time.monotonic() + timeout, 1
-        while time.monotonic() < deadline:
-            if not self.alive() and starts < 5 and self.has_lost_port():
-                starts += 1
-                self.start()
-            if not self.alive():
-                raise Failure(f"{self.program} ended with {self.process.returncode}:\n{self.log()[-2000:]}")
-            try:
-                if self.answers():
-                    return time.monotonic() - self.started
-            except (OSError, http.client.HTTPException):
-                pass
-            time.sleep(pause)
-        raise Failure(f"{self.program} was not ready within {timeout} s:\n{self.log()[-2000:]}")
-
-    def client(self, **options) -> Client:
-        return Client(self.port, **options)
 
 
 def new_crashes() -> str:

@@ -1,12 +1,51 @@
-"""Servers that are compared with each other by their answers to gRPC, each in a fresh folder of its own."""
+"""Single servers for scripts, of Needletail or etcd as the program's name says."""
 
+import itertools
 import os
 import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
 
-from . import grpc
-from .servers import Server
+from .node import Node
+from .servers import Process
+
+READY = "ready to serve client requests"
+numbers = itertools.count(1)
+
+
+def plan_server(program: str, directory: str, folder: str | Path | None = None, scheme: str = "http") -> Node:
+    """A server that is not started. It runs in `folder` and logs there. Needletail keeps its default peer URLs."""
+    node = Node(Path(program).absolute(), Path(folder or Process.log_folder), "default", scheme=scheme)
+    node.directory, node.log_path = directory, str(node.folder / f"{next(numbers):04}-{os.path.basename(directory)}.log")
+    if node.is_etcd:
+        node.settings["initial-cluster"] = f"default={node.peer_url}"
+    else:
+        del node.settings["listen-peer-urls"], node.settings["initial-advertise-peer-urls"]
+    return node
+
+
+def passes_native_health_check(node: Node) -> bool:
+    try:
+        with node.client(timeout=5) as client:
+            client.health()
+    except OSError:
+        return False
+    return True
+
+
+def start_server(
+    program: str, directory: str, wait: bool = True, more: Sequence[str] = (), folder: str | Path | None = None,
+    variables: Mapping[str, str] | None = None, **options: Any,
+) -> Node:
+    """`options` are those of `Popen`."""
+    node = plan_server(program, directory, folder)
+    node.flags = ["--log-level=error", *more] if node.is_etcd else list(more)
+    node.probe = Node.answers if node.is_etcd else passes_native_health_check
+    node.variables, node.options = dict(variables or {}), options
+    node.start()
+    return node.ready() if wait else node
 
 
 def memory_folder() -> str | None:
@@ -14,33 +53,17 @@ def memory_folder() -> str | None:
     return "/dev/shm" if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free >= 1 << 30 else None
 
 
-class Store(Server):
-    """A server that starts at once, is ready within a `with`, and leaves nothing behind."""
+def start_store(program: str, more: Sequence[str] = (), folder: str | None = None, data: str | None = None, wait: bool = True) -> Node:
+    """A server whose responses are compared with another's. It has a temporary directory, which `close` removes."""
+    own = tempfile.mkdtemp(prefix="needletail-peers-", dir=folder or memory_folder())
+    node = start_server(program, data or os.path.join(own, "data"), wait=False, more=more, folder=own)
+    node.cleanup.callback(shutil.rmtree, own, ignore_errors=True)
+    node.probe = Node.answers
+    return node.ready() if wait else node
 
-    def __init__(
-        self, program: str, more: Sequence[str] = (), folder: str | None = None, data: str | None = None
-    ) -> None:
-        self.folder = tempfile.mkdtemp(prefix="needletail-peers-", dir=folder or memory_folder())
-        super().__init__(
-            program,
-            data or os.path.join(self.folder, "data"),
-            wait=False,
-            more=more,
-            log_path=os.path.join(self.folder, "log"),
-        )
 
-    def __enter__(self) -> "Store":
-        self.wait_until_ready()
-        return self
-
-    def answers(self) -> bool:
-        """Whether a linearizable read is answered, also while an alarm is raised."""
-        try:
-            with grpc.Connection(self.port, timeout=5) as connection:
-                return connection.call("/etcdserverpb.KV/Range", b"\x0a\x01x")[0] == 0
-        except grpc.Broken:
-            return False
-
-    def remove(self) -> None:
-        super().remove()
-        shutil.rmtree(self.folder, ignore_errors=True)
+def plan_in_folder(program: str, folder: str, scheme: str = "http") -> Node:
+    """A server in a new directory under `folder`. It is ready when its log says so, because its flags may admit no probe."""
+    node = plan_server(program, "data", tempfile.mkdtemp(prefix="server-", dir=folder), scheme)
+    node.probe = lambda node: READY in node.output()
+    return node

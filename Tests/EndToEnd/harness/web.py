@@ -16,11 +16,11 @@ UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 @contextmanager
 def exchange(
     port: int, path: str, body: str | None = None, tls: ssl.SSLContext | None = None, timeout: float = 60,
-    headers: Mapping[str, str] | None = None,
+    headers: Mapping[str, str] | None = None, address: str = HOST,
 ) -> Iterator[http.client.HTTPResponse]:
     """One request on a new connection: a POST if it has a body, otherwise a GET."""
-    with closing(http.client.HTTPSConnection(HOST, port, timeout=timeout, context=tls) if tls
-                 else http.client.HTTPConnection(HOST, port, timeout=timeout)) as connection:
+    with closing(http.client.HTTPSConnection(address, port, timeout=timeout, context=tls) if tls
+                 else http.client.HTTPConnection(address, port, timeout=timeout)) as connection:
         connection.request("GET" if body is None else "POST", path, body, headers or {})
         yield connection.getresponse()
 

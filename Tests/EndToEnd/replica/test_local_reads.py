@@ -1,4 +1,4 @@
-"""Local reads beside a real replica, through the Python wheel and the C library. Tests/Local has the tests without a server.
+"""Local reads beside a real replica, through the Python wheel and the C library. Tests/Unit has those without a server.
 
 NEEDLETAIL_SITE names the directory in which the wheel is installed, and NEEDLETAIL_LIB that of the library.
 """

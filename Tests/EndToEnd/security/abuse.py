@@ -10,13 +10,13 @@ import threading
 import time
 
 from harness import add_server, eventually, main_beside_etcd, optional_packages
+from harness.stores import start_store
 
 with optional_packages():
     from harness import grpc
     from harness.grpc import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS
     from harness.grpc import WINDOW, frame, literal, request_headers, text
     from harness.protobuf import Schema
-    from harness.stores import Store
     from harness.abuse import Attacker, setting, window_update
 
 PUT, RANGE, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"
@@ -404,7 +404,7 @@ ATTACKS = [
 
 def run(report, options, folder, rng):
     suite = Suite(report, options, rng)
-    with Store(options.server) as store:
+    with start_store(options.server) as store:
         for attack in ATTACKS:
             if not options.only or options.only == attack.__name__:
                 suite.attack(store, attack)

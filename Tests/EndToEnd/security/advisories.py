@@ -14,9 +14,9 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import Programs, Report, eventually, free_port, main, message, optional_packages
+from harness import Node, Programs, Report, eventually, free_port, main, message, optional_packages
 from harness.users import DENIED, NOBODY, WRONG_PASSWORD, Caller, enable_users
-from security.tls import Certificates, Started, ask, curl
+from security.tls import Certificates, ask, curl, start_in_folder
 from security.tlsguards import Wire
 
 with optional_packages():
@@ -41,15 +41,15 @@ class Site:
         self.tls = [*self.files.server(), "--trusted-ca-file", self.files["ca.pem"]]
         self.ports = {kind: free_port() for kind in ("client-http", "metrics")}
         listeners = [f"--listen-{kind}-urls=https://127.0.0.1:{port}" for kind, port in self.ports.items()]
-        self.secure = Started(programs.server, folder, *self.tls, *listeners, "--client-crl-file", self.files["middle.crl"])
+        self.secure = start_in_folder(programs.server, folder, *self.tls, *listeners, "--client-crl-file", self.files["middle.crl"])
         self.ports["client"] = self.secure.port
         # Now, so that their time passes beside the other tests.
         self.stalled = [Wire(self.secure.port, self.files.context("alice")) for _ in range(3)]
         self.stalled[1].socket.sendall(b"\x16")
         self.stalled[2].drive(self.stalled[2].tls.do_handshake)
 
-    def start(self, *words: str, **options: object) -> Started:
-        return Started(self.programs.server, self.folder, "--bcrypt-cost=4", *words, scheme="http", **options)
+    def start(self, *words: str, **options: object) -> Node:
+        return start_in_folder(self.programs.server, self.folder, "--bcrypt-cost=4", *words, scheme="http", **options)
 
     def verdicts(self, name: str | None, alert: str) -> Findings:
         for kind, port in self.ports.items():
@@ -94,7 +94,7 @@ def cve_2020_15113_modes(site: Site) -> Findings:
     wide.mkdir()
     for path in (key, secret):
         path.write_bytes(Path(site.files["server.key"]).read_bytes())
-    with Started(site.programs.server, site.folder, f"--data-dir={wide}", "--cert-file", site.files["server.pem"], f"--key-file={key}",
+    with start_in_folder(site.programs.server, site.folder, f"--data-dir={wide}", "--cert-file", site.files["server.pem"], f"--key-file={key}",
                  f"--auth-token=jwt,sign-method=HS256,priv-key={secret}") as server:
         for path in (wide, key, secret):
             yield f"a warning of {path.name}", bool(re.search(rf"other users.*{path}(?!\.)", server.log())), True

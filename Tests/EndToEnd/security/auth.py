@@ -15,7 +15,7 @@ import subprocess
 from harness import main
 from harness.clusters import Cluster
 from harness.servers import ctl_timeouts, debian_etcd, environment
-from security.tls import Certificates, Started
+from security.tls import Certificates, start_in_folder
 
 PARTS = ["commands", "gateway", "certificates", "jwt", "restart", "cluster"]
 # Every command of a user logs in. `restart` covers the default cost.
@@ -178,7 +178,7 @@ def certificates(report, programs, etcd, folder):
     """A certificate's common name is its user."""
     files = Certificates(folder)
     words = [*files.server(), "--client-cert-auth", "--trusted-ca-file", files["ca.pem"], CHEAP_HASHES]
-    with Started(programs.server, folder, *words) as ours, Started(etcd, folder, *words) as theirs:
+    with start_in_folder(programs.server, folder, *words) as ours, start_in_folder(etcd, folder, *words) as theirs:
         keys = ["--cacert", files["ca.pem"], "--cert", files["alice.pem"], "--key", files["alice.key"]]
         compare(report, (ours, theirs), [
             (NOBODY, "user add root:root"), (NOBODY, "user add alice --no-password"), (NOBODY, "role add a"),
@@ -199,7 +199,7 @@ def jwt(report, programs, etcd, folder, steps):
         if method == "ES256":  # Go's reader of such keys takes the older form alone.
             subprocess.run(["openssl", "ec", "-in", private, "-out", private], check=True, capture_output=True, timeout=60)
         flags = [f"--auth-token=jwt,pub-key={public},priv-key={private},sign-method={method},ttl=10m", CHEAP_HASHES]
-        with Started(programs.server, folder, *flags, scheme="http") as ours, Started(etcd, folder, *flags, scheme="http") as theirs:
+        with start_in_folder(programs.server, folder, *flags, scheme="http") as ours, start_in_folder(etcd, folder, *flags, scheme="http") as theirs:
             with report.part(f"JWT signed by {method}"):
                 compare(report, (ours, theirs), steps)
             tokens = []
@@ -231,7 +231,7 @@ def leases(report, server):
 
 
 def restart(report, programs, folder):
-    with Started(programs.server, folder, scheme="http") as server:
+    with start_in_folder(programs.server, folder, scheme="http") as server:
         for user, words, *data in SETUP:
             etcdctl(server.port, user, words, *data)
         shown = etcdctl(server.port, ROOT_USER, "role get root")
@@ -240,7 +240,7 @@ def restart(report, programs, folder):
         closed_calls(report, server)
         leases(report, server)
         server.stop()
-        server.launch([programs.server, "--data-dir", "data", "--listen-client-urls", server.url], cwd=server.folder)
+        server.start()
         for _ in range(100):
             code, _, error = etcdctl(server.port, NOBODY, "get m/1")
             if "user name is empty" in error:
@@ -281,7 +281,7 @@ def run(report, programs, folder, options, rng):
     parts = options.parts.split(",")
 
     def start(program):
-        return Started(program, folder, CHEAP_HASHES, scheme="http")
+        return start_in_folder(program, folder, CHEAP_HASHES, scheme="http")
 
     if etcd:
         if "commands" in parts:

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from typing import NoReturn
 
 from harness import (
-    ALARM, DELETE_RANGE, HASH_KV, LEASE_GRANT, PUT, RANGE, WATCH, Client, Failure, Programs, Report, Server,
-    StatusError, eventually, fields, main, message, put_request)
+    ALARM, DELETE_RANGE, HASH_KV, LEASE_GRANT, PUT, RANGE, WATCH, Client, Failure, Programs, Report, StatusError, eventually, fields,
+    main, message, put_request, start_server)
 from harness.servers import LONG_REQUEST_TIMEOUT
 
 try:
@@ -284,7 +284,7 @@ def crowd(report: Report, programs: Programs, folder: str, options: argparse.Nam
     options.judge |= options.timed
     more += [] if options.judge else LONG_REQUEST_TIMEOUT
     started, (everybody, own) = time.monotonic(), processor_seconds()
-    with Server(programs.server, os.path.join(folder, "data"), more=more) as server:
+    with start_server(programs.server, os.path.join(folder, "data"), more=more) as server:
         with server.client() as client:
             client.put_all({b"large/%d/%03d" % (n % 10, n): rng.randbytes(MIB - 4_096) for n in range(40)})
             client.put_all({b"small/%07d" % n: b"x" for n in range(int(500_000 * options.scale))})

@@ -10,7 +10,7 @@ import ssl
 import subprocess
 import threading
 
-from harness import Cluster, Failure, Member, Programs, Report, StatusError, eventually, free_port, main
+from harness import Cluster, Failure, Node, Programs, Report, StatusError, eventually, free_port, main, plan_member
 from security.tls import Certificates, ask
 
 
@@ -27,17 +27,17 @@ def words(folder: str, certificates: Certificates) -> list[str]:
             "--peer-trusted-ca-file", certificates["ca.pem"]]
 
 
-def connect(member: Member, certificates: Certificates, name: str | None) -> ssl.SSLSocket:
+def connect(member: Node, certificates: Certificates, name: str | None) -> ssl.SSLSocket:
     return certificates.connect(member.peer_port, name)
 
 
-def common_name(member: Member, certificates: Certificates) -> str:
+def common_name(member: Node, certificates: Certificates) -> str:
     with connect(member, certificates, "member") as secure:
         subject = secure.getpeercert() or {}
         return dict(pair[0] for pair in subject["subject"])["commonName"]
 
 
-def refusal(member: Member, certificates: Certificates, name: str | None) -> str:
+def refusal(member: Node, certificates: Certificates, name: str | None) -> str:
     try:
         with connect(member, certificates, name) as secure:
             return f"let in: {ask(secure, '/members')!r}"
@@ -63,7 +63,7 @@ class Writer(threading.Thread):
             self.count += 1
 
 
-def is_put(member: Member, name: str) -> bool:
+def is_put(member: Node, name: str) -> bool:
     """What was on its way to a leader that is gone may be lost."""
     try:
         with member.client(timeout=20) as client:
@@ -108,7 +108,7 @@ def strangers(report: Report, cluster: Cluster, certificates: Certificates) -> N
 
 def join(report: Report, programs: Programs, cluster: Cluster, certificates: Certificates, folder: str) -> None:
     """A member that asks who it is over TLS, and one whose name is not allowed."""
-    new = Member(cluster.program, cluster.folder, "m4", scheme="https")
+    new = plan_member(cluster.program, cluster.folder, "m4", scheme="https")
     files(f"{folder}/m4", certificates, "member")
     add = [programs.ctl, f"--endpoints={cluster.endpoints}", "member", "add", "m4", f"--peer-urls={new.peer_url}"]
 
@@ -118,11 +118,11 @@ def join(report: Report, programs: Programs, cluster: Cluster, certificates: Cer
 
     added = eventually(is_added, 30, 0.5)
     more = words(f"{folder}/m4", certificates)
-    new.start(f"{cluster.founders},m4={new.peer_url}", "existing", more=[*more, "--peer-cert-allowed-cn", "nobody"])
+    new.bootstrap(f"{cluster.founders},m4={new.peer_url}", "existing").start(*more, "--peer-cert-allowed-cn", "nobody")
     code = new.wait(60)
     report.check(added and code == 1 and "client certificate authentication failed" in new.log(), "names that are not allowed are refused",
                  new.log()[-1500:])
-    new.start(f"{cluster.founders},m4={new.peer_url}", "existing", more=more)
+    new.bootstrap(f"{cluster.founders},m4={new.peer_url}", "existing").start(*more)
     report.check(eventually(new.answers, 40), "a member joins over TLS", new.log()[-1500:])
     cluster.members.append(new)
 
@@ -130,11 +130,11 @@ def join(report: Report, programs: Programs, cluster: Cluster, certificates: Cer
 def others(report: Report, programs: Programs, certificates: Certificates, folder: str) -> None:
     """Two of three have the right name: they go on alone, and the third says why it is out, in the words that etcd's own tests wait for."""
     os.mkdir(f"{folder}/others")
-    members = [Member(programs.server, f"{folder}/others", f"n{number}", scheme="https") for number in (1, 2, 3)]
+    members = [plan_member(programs.server, f"{folder}/others", f"n{number}", scheme="https") for number in (1, 2, 3)]
     founders = ",".join(f"{member.name}={member.peer_url}" for member in members)
     for member, name, allowed in zip(members, ("member", "member", "second-member"), ("member", "member", "second"), strict=True):
         files(f"{folder}/{member.name}", certificates, name)
-        member.start(founders, more=[*words(f"{folder}/{member.name}", certificates), "--peer-cert-allowed-cn", allowed])
+        member.bootstrap(founders).start(*words(f"{folder}/{member.name}", certificates), "--peer-cert-allowed-cn", allowed)
     report.check(all(eventually(member.answers, 30) for member in members[:2]), "members with the right name go on")
     texts = ("remote error: tls: bad certificate", "client certificate authentication failed")
     report.check(
@@ -150,10 +150,10 @@ def convert(report: Report, programs: Programs, certificates: Certificates, fold
     with cluster.members[0].client() as client:
         client.put(b"before", b"1")
 
-    def restart(member: Member, urls: str) -> None:
+    def restart(member: Node, urls: str) -> None:
         member.stop()
         # Of two flags the last one counts.
-        member.start(cluster.founders, more=["--listen-peer-urls", urls, *words(f"{folder}/{member.name}", certificates)])
+        member.bootstrap(cluster.founders).start("--listen-peer-urls", urls, *words(f"{folder}/{member.name}", certificates))
         cluster.wait()
 
     secure = {member.name: f"https://127.0.0.1:{free_port()}" for member in cluster.members}

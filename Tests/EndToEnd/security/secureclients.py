@@ -12,7 +12,7 @@ from unittest import mock
 from harness import Programs, Report, main, optional_packages, skip_script
 from harness.servers import pip_etcd
 from security.auth import GUARDED, SETUP, compare
-from security.tls import Certificates, Started
+from security.tls import Certificates, start_in_folder
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 os.environ["no_proxy"] = "127.0.0.1"
@@ -78,7 +78,7 @@ def with_etcd3gw(port: int, files: Certificates) -> Seen:
 def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
     etcd, files = pip_etcd(), Certificates(folder)
     words = [*files.server(), "--client-cert-auth", "--trusted-ca-file", files["ca.pem"], "--bcrypt-cost=4"]
-    with Started(programs.server, folder, *words) as ours, Started(etcd, folder, *words) as theirs:
+    with start_in_folder(programs.server, folder, *words) as ours, start_in_folder(etcd, folder, *words) as theirs:
         for name, steps in (("member", [*SETUP, *GUARDED, *USERS]), ("alice", BY_CERTIFICATE)):
             keys = ["--cacert", files["ca.pem"], "--cert", files[f"{name}.pem"], "--key", files[f"{name}.key"]]
             with report.part(f"etcdctl 3.5 with the certificate {name}"):

@@ -9,7 +9,7 @@ from pathlib import Path
 from harness import RANGE, Client, Programs, Report, eventually, main, message
 from harness.native import CREDENTIAL
 from harness.users import TOO_MANY, WRONG_PASSWORD, WRONG_TOKEN, Caller, enable_users, first_message
-from security.tls import Started, ask
+from security.tls import ask, start_in_folder
 
 
 def gets(port: int, tokens: list[str]) -> set[str]:
@@ -66,13 +66,13 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
     secret = Path(folder, "secret")
     secret.write_text("secret")
     words = [programs.server, folder, "--bcrypt-cost=4", "--reactors=1"]
-    with Started(*words, f"--auth-token=jwt,sign-method=HS256,priv-key={secret}", scheme="http") as server:
+    with start_in_folder(*words, f"--auth-token=jwt,sign-method=HS256,priv-key={secret}", scheme="http") as server:
         wrong_tokens(report, server.port)
-    with Started(*words, scheme="http") as server:
+    with start_in_folder(*words, scheme="http") as server:
         enable_users(server.port)
         good_tokens(report, server.port)
         wrong_passwords(report, server.port)
-    with Started(programs.server, folder, "--reactors=2", "--max-connections-per-address=3", scheme="http") as server:
+    with start_in_folder(programs.server, folder, "--reactors=2", "--max-connections-per-address=3", scheme="http") as server:
         connections(report, server.port)
 
 

@@ -17,41 +17,27 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Failure, Process, eventually, free_port, main
+from harness import Node, eventually, free_port, main
 from harness.servers import ROOT, ctl_timeouts, debian_etcd, environment
+from harness.stores import plan_in_folder
 
-READY = {"needletail": "ready to serve client requests", "etcd": "ready to serve client requests"}
 
-
-class Started(Process):
+def start_in_folder(
+    program: str, folder: str, *words: str, scheme: str = "https", variables: dict[str, str] | None = None, waits: bool = True
+) -> Node:
     """A server on one https address, with some more words."""
-
-    count = 0
-
-    def __init__(self, program, folder, *words, scheme="https", variables=None, waits=True):
-        Started.count += 1
-        self.folder = os.path.join(folder, f"server-{Started.count}")
-        os.mkdir(self.folder)
-        super().__init__(os.path.join(self.folder, "output"))
-        self.port = free_port()
-        self.url = f"{scheme}://127.0.0.1:{self.port}"
-        command = [program, "--data-dir", "data", "--listen-client-urls", self.url, "--advertise-client-urls", self.url]
-        if os.path.basename(program).startswith("etcd"):
-            peer = f"http://127.0.0.1:{free_port()}"
-            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"default={peer}"]
-            # A single etcd waits for up to an election timeout before it leads.
-            command += ["--heartbeat-interval=20", "--election-timeout=600"]
-        self.launch([*command, *words], cwd=self.folder, env=environment() | (variables or {}))
-        ready = "ready to serve client requests"
-        if waits and not (eventually(lambda: ready in self.log() or not self.alive(), pause=0.01) and self.alive()):
-            raise Failure(f"{words} did not start:\n{self.log()[-2000:]}")
+    node = plan_in_folder(program, folder, scheme)
+    # A single etcd waits for up to an election timeout before it leads.
+    node.flags = ["--heartbeat-interval=20", "--election-timeout=600", *words] if node.is_etcd else list(words)
+    node.start(variables=variables)
+    return node.ready() if waits else node
 
 
 class Certificates:
     def __init__(self, folder):
         self.folder = os.path.join(folder, "certificates")
         os.mkdir(self.folder)
-        subprocess.run([os.path.join(ROOT, "Tests", "Support", "certificates.sh"), self.folder], check=True, timeout=300)
+        subprocess.run([os.path.join(ROOT, "Tests/Unit/Support/TestSupport/certificates.sh"), self.folder], check=True, timeout=300)
 
     def __getitem__(self, name):
         return os.path.join(self.folder, name)
@@ -139,7 +125,7 @@ def beside_etcd(report, programs, folder, certificates):
     ]:
         found = {}
         for program in filter(None, [programs.server, peer]):
-            with Started(program, folder, *words) as server:
+            with start_in_folder(program, folder, *words) as server:
                 if name is None:
                     found[program] = [etcdctl(server, certificates, "put", "a", "1"), etcdctl(server, certificates, "get", "a"),
                                       curl(server, certificates, f"https://localhost:{server.port}/v3/kv/range", "-d", '{"key":"YQ=="}')]
@@ -155,7 +141,7 @@ def beside_etcd(report, programs, folder, certificates):
 
 def starts(report, programs, folder, certificates):
     def refused(what, *words, **options):
-        with Started(programs.server, folder, *words, waits=False, **options) as server:
+        with start_in_folder(programs.server, folder, *words, waits=False, **options) as server:
             code, output = server.wait(), server.log()
             report.check(code == 1 and what in output and "Fatal" not in output, f"refused: {what}", f"{code}: {output}")
 
@@ -164,7 +150,7 @@ def starts(report, programs, folder, certificates):
     refused("must be provided for client url")
     refused("--client-cert-auth needs --trusted-ca-file", *certificates.server(), "--client-cert-auth")
     variables = {"ETCD_CERT_FILE": certificates["server.pem"], "ETCD_KEY_FILE": certificates["server.key"], "ETCD_TLS_MIN_VERSION": "TLS1.3"}
-    with Started(programs.server, folder, variables=variables) as server:
+    with start_in_folder(programs.server, folder, variables=variables) as server:
         with certificates.connect(server.port) as secure:
             report.check(secure.version() == "TLSv1.3" and b'"health":"true"' in ask(secure), "variables stand for flags")
         old = certificates.context()
@@ -180,10 +166,10 @@ def starts(report, programs, folder, certificates):
     with open(path, "w", encoding="utf-8") as file:
         file.write(f"data-dir: data\nlisten-client-urls: http://127.0.0.1:{port},https://127.0.0.1:{port}\nclient-transport-security:\n"
                    f"  cert-file: {certificates['server.pem']}\n  key-file: {certificates['server.key']}\n")
-    with Started(programs.server, folder, variables={"ETCD_CONFIG_FILE": path}) as server:
+    with start_in_folder(programs.server, folder, variables={"ETCD_CONFIG_FILE": path}) as server:
         with certificates.connect(port) as secure, socket.create_connection(("127.0.0.1", port), timeout=60) as plain:
             report.check(b'"health":"true"' in ask(secure) and b'"health":"true"' in ask(plain), "the file's, and both schemes on one port", server.log())
-    with Started(programs.server, folder, "--auto-tls") as server:
+    with start_in_folder(programs.server, folder, "--auto-tls") as server:
         made = os.path.join(server.folder, "data", "fixtures", "client")
         modes = [os.stat(os.path.join(made, name)).st_mode & 0o777 for name in ("", "key.pem")]
         with ssl.create_default_context(cafile=os.path.join(made, "cert.pem")).wrap_socket(
@@ -205,7 +191,7 @@ def reload(report, programs, folder, certificates):
         return dict(pair[0] for pair in secure.getpeercert()["subject"])["commonName"]
 
     put("server")
-    with Started(programs.server, folder, "--cert-file", os.path.join(own, "own.pem"), "--key-file", os.path.join(own, "own.key")) as server:
+    with start_in_folder(programs.server, folder, "--cert-file", os.path.join(own, "own.pem"), "--key-file", os.path.join(own, "own.key")) as server:
         standing = certificates.connect(server.port)
         # Without a first request, the server would close the connection after 5 seconds.
         standing.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -241,7 +227,7 @@ def reload(report, programs, folder, certificates):
 def client(report, programs, folder, certificates):
     """needletailctl, by the flags and variables that etcdctl has."""
     files = {"cacert": "ca.pem", "cert": "alice.pem", "key": "alice.key"}
-    with Started(programs.server, folder, *certificates.server(), "--client-cert-auth", "--trusted-ca-file", certificates["ca.pem"],
+    with start_in_folder(programs.server, folder, *certificates.server(), "--client-cert-auth", "--trusted-ca-file", certificates["ca.pem"],
                  "--listen-metrics-urls", f"http://127.0.0.1:{free_port()}") as server:
         def ctl(*words, data=None, variables=None, **changed):
             flags = [f"--{flag}={certificates[name]}" for flag, name in (files | changed).items() if name]
@@ -275,7 +261,7 @@ def abuse(report, programs, folder, certificates):
     # The usual soft limit of 1,024 descriptors is too low.
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    with Started(programs.server, folder, *certificates.server(), "--client-cert-auth", "--trusted-ca-file", certificates["ca.pem"]) as server:
+    with start_in_folder(programs.server, folder, *certificates.server(), "--client-cert-auth", "--trusted-ca-file", certificates["ca.pem"]) as server:
         begun = time.monotonic()
         half = []
         hello, first = None, b""

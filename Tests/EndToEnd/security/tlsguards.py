@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from harness import PREFACE, PUT, Client, Programs, Report, eventually, main, put_request
 from harness.uring import NO_IO_URING, has_io_uring
-from security.tls import Certificates, Started, ask
+from security.tls import Certificates, ask, start_in_folder
 
 Result = TypeVar("Result")
 REQUEST = b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -134,7 +134,7 @@ def old_protocols(report: Report, port: int, files: Certificates) -> None:
 
 
 def wrong_host(report: Report, programs: Programs, folder: str, files: Certificates) -> None:
-    with Started(programs.server, folder, *files.server(), "--trusted-ca-file", files["ca.pem"],
+    with start_in_folder(programs.server, folder, *files.server(), "--trusted-ca-file", files["ca.pem"],
                  "--client-cert-allowed-hostname=alice.example.org") as server:
         found = [Wire(server.port, files.context(name)).refusal() for name in ("alice", "member")]
         report.check(found[0] is None and "bad certificate" in str(found[1]), "a certificate for another host is refused", found)
@@ -143,7 +143,7 @@ def wrong_host(report: Report, programs: Programs, folder: str, files: Certifica
 def revocation(report: Report, programs: Programs, folder: str, files: Certificates) -> None:
     """An intermediate is revoked while its clients are at every stage."""
     path = shutil.copy(files["empty.crl"], os.path.join(folder, "changing.crl"))
-    with Started(programs.server, folder, *files.server(), "--trusted-ca-file", files["ca.pem"], "--client-crl-file", path) as server:
+    with start_in_folder(programs.server, folder, *files.server(), "--trusted-ca-file", files["ca.pem"], "--client-crl-file", path) as server:
         context, wires = files.context("middle-client"), {}
         other = Wire(server.port, files.context("alice"))
         session = None
@@ -171,7 +171,7 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
         if transport == "io_uring" and not has_io_uring():
             report.skip("guards of TLS with io_uring", NO_IO_URING)
             continue
-        with Started(programs.server, folder, *words, f"--reactor={transport}") as server:
+        with start_in_folder(programs.server, folder, *words, f"--reactor={transport}") as server:
             for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
                 def context(name: str | None, version: ssl.TLSVersion = version) -> ssl.SSLContext:
                     made = files.context(name)

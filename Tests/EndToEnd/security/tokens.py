@@ -12,7 +12,7 @@ from pathlib import Path
 
 from harness import Programs, Report, main
 from harness.users import WRONG_TOKEN, Caller, enable_users
-from security.tls import Started
+from security.tls import start_in_folder
 
 METHODS = [f"{kind}{bits}" for kind in ("RS", "PS", "ES", "HS") for bits in (256, 384, 512)] + ["EdDSA"]
 # The curve, and the bytes of each half of a signature.
@@ -95,10 +95,10 @@ def run(report: Report, programs: Programs, folder: str, *_: object) -> None:
     for method in METHODS:
         signer = Signer(folder, method)
         flag = f"--auth-token=jwt,sign-method={method},priv-key={signer.key}"
-        with report.part(method), Started(programs.server, folder, "--bcrypt-cost=4", flag, scheme="http") as server:
+        with report.part(method), start_in_folder(programs.server, folder, "--bcrypt-cost=4", flag, scheme="http") as server:
             check(report, signer, server.port)
     flag = f"--auth-token=jwt,sign-method=ES512,priv-key={Signer(folder, 'ES384').key}"
-    with Started(programs.server, folder, flag, scheme="http", waits=False) as server:
+    with start_in_folder(programs.server, folder, flag, scheme="http", waits=False) as server:
         report.check(server.wait() == 1 and "invalid auth options" in server.log(), "a key of another curve is refused", server.log())
 
 

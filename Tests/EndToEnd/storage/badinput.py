@@ -9,22 +9,21 @@ import socket
 import subprocess
 
 from harness import (
-    ANSWER, HEADER, HEALTH, INVALID_ARGUMENT, OK, PUT, RANGE, RESOURCE_EXHAUSTED, UNIMPLEMENTED, Client, Failure, Server,
-    StatusError, main, message, put_request)
+    ANSWER, HEADER, HEALTH, INVALID_ARGUMENT, OK, PUT, RANGE, RESOURCE_EXHAUSTED, UNIMPLEMENTED, Client, Failure, Node, Process,
+    StatusError, main, message, put_request, start_server)
+from harness.stores import passes_native_health_check
 
 PAGE = 4096
 
 
-class CorruptServer(Server):
-    """Its health check fails as soon as background work has found a corrupt page. That failure is a response too."""
-
-    def answers(self):
-        try:
-            return super().answers()
-        except StatusError as error:
-            if not error.text.startswith("CORRUPT"):
-                raise
-            return True
+def responds(server: Node) -> bool:
+    """The health check fails as soon as background work has found a corrupt page. That failure is a response too."""
+    try:
+        return passes_native_health_check(server)
+    except StatusError as error:
+        if not error.text.startswith("CORRUPT"):
+            raise
+        return True
 
 
 def lives(report, server, name):
@@ -57,7 +56,7 @@ def refused(client, wanted=None):
 
 
 def frames(report, programs, folder, rng):
-    server = Server(programs.server, os.path.join(folder, "frames"))
+    server = start_server(programs.server, os.path.join(folder, "frames"))
     with server.client() as client:
         client.put(b"before", b"1")
 
@@ -164,7 +163,7 @@ def frames(report, programs, folder, rng):
 
 def starts_with_error(report, programs, directory, name, words, **options):
     """A start that must fail: exit 1 and a line that has the words."""
-    server = Server(programs.server, directory, wait=False, **options)
+    server = start_server(programs.server, directory, wait=False, **options)
     code = server.wait(60)
     said = server.log()
     server.kill()
@@ -176,10 +175,10 @@ def starts_with_error(report, programs, directory, name, words, **options):
 
 def directories(report, programs, folder, rng):
     directory = os.path.join(folder, "first")
-    first = Server(programs.server, directory)
+    first = start_server(programs.server, directory)
     with first.client() as client:
         client.put(b"mine", b"1")
-    second = Server(programs.server, directory, wait=False)
+    second = start_server(programs.server, directory, wait=False)
     code = second.wait(60)
     said = second.log()
     second.kill()
@@ -188,7 +187,7 @@ def directories(report, programs, folder, rng):
     with first.client() as client:
         report.check(client.get(b"mine") == b"1", "the first server goes on")
 
-    taken = Server(programs.server, os.path.join(folder, "port"), wait=False, more=["--listen-client-urls", f"http://127.0.0.1:{first.port}"])
+    taken = start_server(programs.server, os.path.join(folder, "port"), wait=False, more=["--listen-client-urls", f"http://127.0.0.1:{first.port}"])
     code = taken.wait(60)
     report.check(
         code == 1 and str(first.port) in taken.log(), "a port in use: exit 1 and names it", f"{code}\n{taken.log()[-1000:]}")
@@ -257,7 +256,7 @@ def failed_to_start(server):
 
 def goes_on(report, server, name):
     try:
-        server.wait_until_ready()
+        server.ready()
         report.check(server.alive(), name)
     except (Failure, StatusError) as error:
         report.check(False, name, repr(error))
@@ -265,7 +264,7 @@ def goes_on(report, server, name):
 
 def corrupt_pages(report, programs, folder, rng):
     source = os.path.join(folder, "pages")
-    server = Server(programs.server, source)
+    server = start_server(programs.server, source)
     records = {b"/page/%05d" % i: b"<value %05d>" % i * 20 for i in range(5000)}
     with server.client() as client:
         client.put_all(records)
@@ -289,9 +288,10 @@ def corrupt_pages(report, programs, folder, rng):
             flip(os.path.join(directory, database), place // PAGE * PAGE + offset, length)
         clean, said = programs.check(directory)
         report.check(not clean and "page" in said.lower(), f"a page corrupted in its {where}: db check names it", said)
-        server = CorruptServer(programs.server, directory, wait=False)
+        server = start_server(programs.server, directory, wait=False)
+        server.probe = responds
         try:
-            server.wait_until_ready()
+            server.ready()
         except Failure:
             report.check(
                 failed_to_start(server) and "corrupt" in server.log().lower(), f"… {where}: the start says so",
@@ -321,9 +321,10 @@ def corrupt_pages(report, programs, folder, rng):
         for _ in range(20):
             size = os.path.getsize(os.path.join(directory, database))
             flip(os.path.join(directory, database), rng.randrange(8, size // PAGE) * PAGE + rng.randrange(PAGE - 8), 8)
-        server = CorruptServer(programs.server, directory, wait=False)
+        server = start_server(programs.server, directory, wait=False)
+        server.probe = responds
         with contextlib.suppress(Failure):
-            server.wait_until_ready()
+            server.ready()
         if server.alive():
             with contextlib.suppress(StatusError, OSError), server.client() as client:
                 for _ in client.range_all(b""):
@@ -353,7 +354,7 @@ def corrupt_pages(report, programs, folder, rng):
 def unreadable_pages(report, programs, folder, rng):
     """A page that the disk does not give: SIGBUS, for which the end of a file that was cut stands in here."""
     source = os.path.join(folder, "unreadable")
-    server = Server(programs.server, source)
+    server = start_server(programs.server, source)
     records = {b"/unreadable/%05d" % i: b"<value %05d>" % i * 40 for i in range(2000)}
     with server.client() as client:
         client.put_all(records)
@@ -362,7 +363,7 @@ def unreadable_pages(report, programs, folder, rng):
     size = os.path.getsize(os.path.join(source, database))
 
     directory = copy_tree(source, os.path.join(folder, "unreadable-copy"))
-    server = Server(programs.server, directory)
+    server = start_server(programs.server, directory)
     # Cut all of it. If the kernel cannot split a huge page that the cut crosses, the rest stays mapped and reads as zeros.
     os.truncate(os.path.join(directory, database), 0)
     with contextlib.suppress(StatusError, OSError), server.client(timeout=60) as client:
@@ -423,7 +424,7 @@ def writes_do_not_trap(report, server, keys, name):
 
 def corrupt_log(report, programs, folder, rng):
     source = os.path.join(folder, "log")
-    server = Server(programs.server, source)
+    server = start_server(programs.server, source)
     with server.client() as client:
         for i in range(200):
             client.put(b"/log/%04d" % i, b"<logged %04d>" % i)
@@ -439,7 +440,7 @@ def corrupt_log(report, programs, folder, rng):
         raise Failure(f"record {i} is not in the log")
 
     def found_after_start(directory):
-        server = Server(programs.server, directory)
+        server = start_server(programs.server, directory)
         with server.client() as client:
             found = {key for key, _, _ in client.range_all(b"/log/")}
         server.kill()
@@ -483,7 +484,7 @@ def run(report, programs, folder, options, rng):
             part(report, programs, folder, rng)
         except (Failure, OSError, StatusError, subprocess.TimeoutExpired) as error:
             report.check(False, f"{part.__name__} runs to its end (seed {options.seed})", f"{type(error).__name__}: {error}")
-        for server in list(Server.running):
+        for server in list(Process.running):
             server.kill()
 
 

@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 
-from harness import Failure, Server, main
+from harness import Failure, main, start_server
 from harness.servers import LONG_REQUEST_TIMEOUT
 
 
@@ -80,7 +80,7 @@ def run(report, programs, folder, options, rng):
             lines.write(json_line(key, value) + "\n")
 
     directory = os.path.join(folder, "data")
-    server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
+    server = start_server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
     done = programs.run_ctl(server.port, "load", path)
     last = done.stdout.decode().strip().splitlines()[-1:]
     report.check(
@@ -91,7 +91,7 @@ def run(report, programs, folder, options, rng):
     report.check(server.stop() == 0, "SIGTERM ends the server with exit 0", server.log()[-2000:])
     clean, said = programs.check(directory)
     report.check(clean, "db check is clean after the stop", said)
-    server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
+    server = start_server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
     compare(report, programs, server, wanted, rng, "restarted")
     report.check(server.stop() == 0, "a second SIGTERM ends the server with exit 0", server.log()[-2000:])
 

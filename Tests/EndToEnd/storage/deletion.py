@@ -7,8 +7,7 @@ import os
 import threading
 import time
 
-from harness import (
-    ANSWER, DELETE_RANGE, WATCH, Client, Server, fields, main, message, prefix_end)
+from harness import ANSWER, DELETE_RANGE, WATCH, Client, fields, main, message, prefix_end, start_server
 from harness.servers import LONG_REQUEST_TIMEOUT
 
 TXN = 4
@@ -88,7 +87,7 @@ def read_events(client, count):
 
 def run(report, programs, folder, options, rng):
     count = options.keys
-    server = Server(programs.server, os.path.join(folder, "large"), more=["--quota-backend-bytes=64000000000", *LONG_REQUEST_TIMEOUT])
+    server = start_server(programs.server, os.path.join(folder, "large"), more=["--quota-backend-bytes=64000000000", *LONG_REQUEST_TIMEOUT])
     load(server.port, count)
     watcher = watch(server.port)
     before = server.memory("RssAnon")

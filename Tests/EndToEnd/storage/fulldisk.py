@@ -10,7 +10,7 @@ import os
 import re
 import time
 
-from harness import RESOURCE_EXHAUSTED, Failure, Server, StatusError, main
+from harness import RESOURCE_EXHAUSTED, Failure, Process, StatusError, main, start_server
 from harness.disks import run_tool, small_disk, take_space
 
 SIZE_MIB = 420
@@ -46,10 +46,10 @@ def goes_on(report, name, programs, server, directory, acknowledged, error):
         gone = lost(server, acknowledged)
         report.check(not gone, f"{name}: reads go on", gone[:5])
         server.kill()
-    server = Server(programs.server, directory, wait=False)
+    server = start_server(programs.server, directory, wait=False)
     # Its health may say at once that there is no space.
     with contextlib.suppress(StatusError):
-        server.wait_until_ready()
+        server.ready()
     gone = lost(server, acknowledged)
     report.check(not gone, f"{name}: killed, it starts on the full disk with all {len(acknowledged)} acknowledged puts", gone[:5])
     with server.client() as client:
@@ -79,7 +79,7 @@ def with_room_again(report, name, programs, server, directory, acknowledged):
     server.kill()
     clean, said = programs.check(directory)
     report.check(clean, f"{name}: db check is clean", said)
-    server = Server(programs.server, directory)
+    server = start_server(programs.server, directory)
     gone = lost(server, acknowledged)
     report.check(not gone, f"{name}: it starts, and all {len(acknowledged)} acknowledged puts are there", gone[:5])
     with server.client() as client:
@@ -105,7 +105,7 @@ def filled_by_server(report, kind, programs, folder, rng):
     with small_disk(kind, folder, SIZE_MIB) as disk:
         take_space(os.path.join(disk, "ballast"), BALLAST_MIB << 20)
         directory = os.path.join(disk, "data")
-        server = Server(programs.server, directory)
+        server = start_server(programs.server, directory)
         acknowledged, filling = {}, rng.randbytes(100_000)
         puts = ((b"/fill/%06d" % i, b"%06d" % i + filling) for i in range(20_000))
         error = put_until_refused(server, acknowledged, puts)
@@ -121,7 +121,7 @@ def filled_by_another(report, kind, programs, folder, rng):
     name = f"{kind} filled by somebody else"
     with small_disk(kind, folder, SIZE_MIB) as disk:
         directory = os.path.join(disk, "data")
-        server = Server(programs.server, directory)
+        server = start_server(programs.server, directory)
         acknowledged, filling = {}, rng.randbytes(40_000)
 
         def puts(first, last):
@@ -143,7 +143,7 @@ def shared_blocks(report, kind, programs, folder, rng):
     name = f"{kind} filled after a copy"
     with small_disk(kind, folder, SIZE_MIB) as disk:
         directory = os.path.join(disk, "data")
-        server = Server(programs.server, directory)
+        server = start_server(programs.server, directory)
         acknowledged, filling = {}, rng.randbytes(4_000)
 
         def puts(first, last):
@@ -168,7 +168,7 @@ def shared_blocks(report, kind, programs, folder, rng):
 
 def too_small(report, kind, programs, folder):
     with small_disk(kind, folder, 1) as disk:
-        server = Server(programs.server, os.path.join(disk, "data"), wait=False)
+        server = start_server(programs.server, os.path.join(disk, "data"), wait=False)
         code = server.wait()
         said = server.log()
         report.check(
@@ -191,7 +191,7 @@ def run(report, programs, folder, options, rng):
         except PermissionError as reason:
             report.skip(f"a full {kind}", f"cannot be mounted here: {reason}")
     # Of machines that can mount nothing at all: main wants something that passed.
-    report.check(not Server.running, "no server is left")
+    report.check(not Process.running, "no server is left")
 
 
 def arguments(parser):

@@ -25,8 +25,8 @@ import threading
 import time
 
 from harness import (
-    ALARM, COMPACT, HASH_KV, WATCH, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, OK, PUT, RANGE, UNAVAILABLE, Client, Failure, Server, StatusError, fields, main,
-    eventually, message, put_request, revision_of)
+    ALARM, COMPACT, HASH_KV, LEASE_GRANT, LEASE_REVOKE, LEASE_TIME_TO_LIVE, OK, PUT, RANGE, UNAVAILABLE, WATCH, Client, Failure,
+    StatusError, eventually, fields, main, message, put_request, revision_of, start_server)
 from harness.servers import LONG_REQUEST_TIMEOUT
 from storage.debian import stanzas
 
@@ -317,13 +317,14 @@ class Killer:
     def start(self):
         if self.rng.random() < 0.25:
             # A kill while it starts or recovers; it must do no harm, whatever point it had reached.
-            starting = Server(self.programs.server, self.directory, wait=False)
+            starting = start_server(self.programs.server, self.directory, wait=False)
             time.sleep(self.rng.uniform(0, 0.15))
             starting.kill()
             starting.forget_log()
             self.tally.add(kills_in_recovery=1)
-        self.server = Server(self.programs.server, self.directory, wait=False, more=LONG_REQUEST_TIMEOUT)
-        self.slowest = max(self.slowest, self.server.wait_until_ready(max(90, self.options.healthy)))
+        self.server = start_server(self.programs.server, self.directory, wait=False, more=LONG_REQUEST_TIMEOUT)
+        self.server.ready(max(90, self.options.healthy))
+        self.slowest = max(self.slowest, time.monotonic() - self.server.started)
         self.watcher.connect(self.server)
         with self.server.client() as client:
             self.watcher.wait_until_told(revision_of(client.call(RANGE, message(f1=b"x"))))
@@ -451,7 +452,7 @@ def alarms(report, programs, folder, cycles, rng, tally):
     found, acknowledged, hashed = set(), 0, None
     for cycle in range(1, cycles + 1):
         failed = report.failed
-        server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
+        server = start_server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
         with server.client() as client:
             member = member_of(client)
             report.check(alarms_of(client) == found, f"alarms, cycle {cycle}: the same after a restart in peace", found)
@@ -492,7 +493,7 @@ def alarms(report, programs, folder, cycles, rng, tally):
         client.close()
         server.wait()
         acknowledged += answers
-        server = Server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
+        server = start_server(programs.server, directory, more=LONG_REQUEST_TIMEOUT)
         with server.client() as client:
             found = alarms_of(client)
             report.check(

@@ -13,7 +13,7 @@ import subprocess
 import time
 import urllib.request
 
-from harness import PREFACE, Client, Failure, Server, StatusError, eventually, main
+from harness import PREFACE, Client, Failure, StatusError, eventually, main, start_server
 from harness.servers import LONG_REQUEST_TIMEOUT
 from harness.uring import NO_IO_URING, has_io_uring
 
@@ -84,7 +84,7 @@ def write_segments(client, mib):
 
 def run_crowded(report, programs, folder, kind):
     name = f"{kind}: "
-    server = Server(programs.server, os.path.join(folder, f"crowd-{kind}"), more=["--reactor", kind, *LONG_REQUEST_TIMEOUT],
+    server = start_server(programs.server, os.path.join(folder, f"crowd-{kind}"), more=["--reactor", kind, *LONG_REQUEST_TIMEOUT],
                     preexec_fn=limited(LIMIT))
     says(report, server, name + "says its limit", "connections-max=", f"transport={kind}")
     client = server.client()
@@ -116,7 +116,7 @@ def answers(port):
 def run_without_descriptors(report, programs, folder, kind):
     """The limit is lowered beneath what the server has open: nothing can be opened at all."""
     name = f"{kind}, no descriptor left: "
-    server = Server(programs.server, os.path.join(folder, f"none-{kind}"), more=["--reactor", kind])
+    server = start_server(programs.server, os.path.join(folder, f"none-{kind}"), more=["--reactor", kind])
     client = server.client()
     client.put(b"before", b"1")
     # One reactor may respond while another still opens its descriptors.
@@ -136,15 +136,15 @@ def run_without_descriptors(report, programs, folder, kind):
 
 
 def run_too_few(report, programs, folder):
-    server = Server(programs.server, os.path.join(folder, "few"), wait=False, preexec_fn=limited(30))
+    server = start_server(programs.server, os.path.join(folder, "few"), wait=False, preexec_fn=limited(30))
     report.check(server.wait() == 1 and "limit of 30 open files is too low" in server.log(), "30 files: refuses to start", server.log())
 
 
 def run_small_files(report, programs, folder):
     """The limit of a file's size is like a full disk. It is raised later."""
-    server = Server(programs.server, os.path.join(folder, "tiny"), wait=False, preexec_fn=small_files(1))
+    server = start_server(programs.server, os.path.join(folder, "tiny"), wait=False, preexec_fn=small_files(1))
     report.check(server.wait() == 1 and "no space left" in server.log(), "files of 1 MiB: refuses to start", server.log())
-    server = Server(programs.server, os.path.join(folder, "small"), preexec_fn=small_files(80))
+    server = start_server(programs.server, os.path.join(folder, "small"), preexec_fn=small_files(80))
     kept = {}
     error = None
     with server.client(timeout=5) as client:
@@ -179,8 +179,8 @@ def run_refused(report, programs, folder):
         ("poll", ['transport="epoll', "multishot poll by io_uring: Invalid argument"]),
         ("write", ["pwritev2", "io_uring refused"]),
     ]:
-        environment = dict(os.environ, LD_PRELOAD=library, REFUSED=refused)
-        server = Server(programs.server, os.path.join(folder, f"refuse-{refused}"), env=environment)
+        variables = {"LD_PRELOAD": library, "REFUSED": refused}
+        server = start_server(programs.server, os.path.join(folder, f"refuse-{refused}"), variables=variables)
         says(report, server, f"{refused} refused: says what serves instead", *words)
         report.check(answers(server.port), f"{refused} refused: serves", server.log())
         report.check(server.stop() == 0, f"{refused} refused: stops in order", server.log())

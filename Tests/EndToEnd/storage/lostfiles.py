@@ -7,29 +7,26 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
-from pathlib import Path
 from random import Random
 
-from harness import Failure, Programs, Report, Server, eventually, free_port, main
+from harness import Failure, Node, Programs, Report, eventually, main, start_server
+from harness.stores import READY, plan_server
 
 RELEASED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "Released", "data")
 # What changes files. Between two of these a killed process leaves the same.
 STEPS = "mkdir,symlink,rename,fallocate,ftruncate,write,pwrite64,pwritev,pwritev2,io_uring_enter,fsync,fdatasync"
 
 
-def traced(programs: Programs, directory: str, trace: str, *strace: str) -> subprocess.Popen:
-    url = f"http://127.0.0.1:{free_port()}"
-    with open(f"{directory}.log", "wb") as log:
-        return subprocess.Popen(
-            ["strace", "-f", "-qq", "-o", trace, "-e", f"trace={STEPS}", *strace, programs.server, "--data-dir", directory,
-             "--listen-client-urls", url, "--advertise-client-urls", url],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log, start_new_session=True)
+def traced(programs: Programs, directory: str, trace: str, *strace: str) -> Node:
+    node = plan_server(programs.server, directory)
+    node.options = {"start_new_session": True}
+    return node.start(wrapper=["strace", "-f", "-qq", "-o", trace, "-e", f"trace={STEPS}", *strace])
 
 
-def end(process: subprocess.Popen) -> None:
-    if process.poll() is None:
-        os.killpg(process.pid, signal.SIGKILL)
-    process.wait()
+def end(node: Node) -> None:
+    if node.alive():
+        os.killpg(node.pid, signal.SIGKILL)
+    node.wait()
 
 
 def is_complete(steps: list[str]) -> bool:
@@ -41,17 +38,17 @@ def steps_of_a_first_start(programs: Programs, folder: str) -> list[tuple[str, i
     """The first thread's steps from the first directory that is made to the mark that all is complete; None where nothing can
     be traced. A step is a system call and its ordinal, because strace counts each system call separately."""
     trace = f"{folder}/trace"
-    process = traced(programs, f"{folder}/traced", trace)
+    node = traced(programs, f"{folder}/traced", trace)
     steps: list[str] = []
     deadline = time.monotonic() + 120
-    while process.poll() is None and time.monotonic() < deadline and not is_complete(steps):
+    while node.alive() and time.monotonic() < deadline and not is_complete(steps):
         time.sleep(0.02)
         if not os.path.exists(trace):
             continue
         with open(trace, errors="replace") as lines:
             calls = [line.split(maxsplit=1) for line in lines if line.endswith("\n")]
         steps = [call for thread, call in calls if thread == calls[0][0] and "resumed>" not in call]
-    end(process)
+    end(node)
     if not steps:
         return None
     begins = next(at for at, step in enumerate(steps) if step.startswith("mkdir"))
@@ -71,15 +68,14 @@ def killed_first_starts(report: Report, programs: Programs, folder: str, stride:
     for call, ordinal in steps:
         step = f"{call}-{ordinal}"
         directory = f"{folder}/killed-{step}"
-        process = traced(programs, directory, "/dev/null", "-e", f"inject={call}:signal=KILL:when={ordinal}")
+        node = traced(programs, directory, "/dev/null", "-e", f"inject={call}:signal=KILL:when={ordinal}")
         # The number of writes that wake other threads varies, so a start may lack this step.
-        log = Path(f"{directory}.log")
-        if not eventually(lambda process=process, log=log: process.poll() is not None or b"ready to serve" in log.read_bytes(), 120):
+        if not eventually(lambda node=node: not node.alive() or READY in node.log(), 120):
             faults.append(f"step {step}: the start hangs")
-        kills += process.poll() is not None
-        end(process)
+        kills += not node.alive()
+        end(node)
         try:
-            server = Server(programs.server, directory)
+            server = start_server(programs.server, directory)
             with server.client() as client:
                 if client.put(b"a", b"1") != 2:
                     faults.append(f"step {step}: not a new store")
@@ -93,8 +89,8 @@ def killed_first_starts(report: Report, programs: Programs, folder: str, stride:
 
 def used(programs: Programs, directory: str, kill: bool = False) -> None:
     """A store with a key, started twice: stopped, or killed with the key in the log alone."""
-    Server(programs.server, directory).stop()
-    server = Server(programs.server, directory)
+    start_server(programs.server, directory).stop()
+    server = start_server(programs.server, directory)
     with server.client() as client:
         client.put(b"a", b"1")
     server.kill() if kill else server.stop()
@@ -135,7 +131,7 @@ def losses(report: Report, programs: Programs, name: str, directory: str, folder
         shutil.copytree(directory, copy)
         lose(f"{copy}/member")
         for attempt in ("at once", "again"):
-            server = Server(programs.server, copy, wait=False)
+            server = start_server(programs.server, copy, wait=False)
             code = server.wait()
             said = server.log()
             report.check(
@@ -152,7 +148,7 @@ def run(report: Report, programs: Programs, folder: str, options: argparse.Names
         directory = f"{folder}/{name.split()[1]}"
         used(programs, directory, kill)
         losses(report, programs, name, directory, folder, next(samples))
-        server = Server(programs.server, directory)
+        server = start_server(programs.server, directory)
         with server.client() as client:
             report.check(client.get(b"a") == b"1", f"{name} with all its files starts")
         server.stop()

@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from harness import Failure, Server, eventually, main, wait_for
+from harness import Failure, eventually, main, start_server, wait_for
 from harness.relay import Relay
 from harness.servers import LONG_REQUEST_TIMEOUT
 
@@ -79,7 +79,7 @@ def restored(report, programs, folder, server, file, name):
     clean, said = programs.check(directory)
     report.check(clean, f"{name}: db check of the restored directory is clean", said)
     revision = json.loads(status(programs, file, "json")[1])["revision"]
-    copy = Server(programs.server, directory)
+    copy = start_server(programs.server, directory)
     with copy.client() as client:
         found = client.range_page(b"\0", b"\0", 1)
         now = json.loads(programs.run_ctl(copy.port, "get", "nothing", "-w", "json").stdout)["header"]["revision"]
@@ -191,7 +191,7 @@ def kill_restore(report, programs, folder, file):
 def in_little_memory(report, programs, folder, rng):
     """A snapshot, and a store, that are larger than what the process may have for itself."""
     file = os.path.join(folder, "large.snapshot")
-    with Server(programs.server, os.path.join(folder, "large"), more=LONG_REQUEST_TIMEOUT) as server, server.client() as client:
+    with start_server(programs.server, os.path.join(folder, "large"), more=LONG_REQUEST_TIMEOUT) as server, server.client() as client:
         client.put_all({b"/large/%d" % n: rng.randbytes(1 << 20) for n in range(200)})
         done = programs.run_ctl(server.port, "snapshot", "save", file)
     report.check(done.returncode == 0 and os.path.getsize(file) > 200 << 20, "a snapshot of 200 MiB", done.stderr.decode())
@@ -251,7 +251,7 @@ def database_commands(report, programs, folder, server):
     report.check(db("compact", directory, small)[0] == 1, "db compact replaces nothing")
     # A compacted copy serves in the original's place.
     os.replace(small, os.path.join(directory, "member/db"))
-    again = Server(programs.server, directory)
+    again = start_server(programs.server, directory)
     with again.client() as client:
         report.check(client.get(b"/busy/later") == b"not in the snapshot", "a server starts on the compacted copy")
     report.check(again.stop() == 0, "and stops")
@@ -268,7 +268,7 @@ def database_commands(report, programs, folder, server):
 
 
 def run(report, programs, folder, options, rng):
-    server = Server(programs.server, os.path.join(folder, "data"), more=LONG_REQUEST_TIMEOUT)
+    server = start_server(programs.server, os.path.join(folder, "data"), more=LONG_REQUEST_TIMEOUT)
     load(programs, server, rng, 2_000 if options.short else 40_000)
     file = save_under_load(report, programs, folder, server)
     if options.short:

@@ -14,11 +14,10 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.error
-import urllib.request
 
-from harness import Failure, Process, Server, free_port, main
+from harness import Failure, free_port, main, start_server
 from harness.servers import ROOT, environment
+from harness.stores import plan_server
 from harness.testbed import wait_for
 
 PAGES = sorted(
@@ -279,23 +278,11 @@ def check_flags_page(report, programs):
 # Metrics, links, paths and terms
 
 
-def metrics(url):
-    """Empty if the server does not listen yet."""
-    with contextlib.suppress(urllib.error.URLError), urllib.request.urlopen(f"{url}/metrics", timeout=60) as response:
-        return response.read().decode()
-    return ""
-
-
 def check_metrics(report, programs, folder):
-    with Server(programs.server, os.path.join(folder, "data"), more=["--metrics=extensive"]) as server:
+    with start_server(programs.server, os.path.join(folder, "data"), more=["--metrics=extensive"]) as server:
         # Some metrics exist only on a replica.
-        url = f"http://127.0.0.1:{free_port()}"
-        replica = Process(os.path.join(folder, "replica.log"))
-        replica.launch([programs.server, f"--replica-of={server.url}", f"--listen-client-urls={url}", f"--data-dir={folder}/replica"])
-        try:
-            text = metrics(server.url) + wait_for("the replica's metrics", lambda: metrics(url))
-        finally:
-            replica.stop()
+        with plan_server(programs.server, f"{folder}/replica").replicate(server.url).start() as replica:
+            text = server.page("/metrics") + wait_for("the replica's metrics", lambda: replica.page("/metrics"))
     known = set(re.findall(r"^(?:# TYPE )?(\w+)", text, re.M))
 
     def named(page):

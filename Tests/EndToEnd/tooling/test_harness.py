@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Process, Programs, Report, Server, crashes, main, wait_for
+from harness import Cluster, Process, Programs, Report, crashes, main, start_server, wait_for
 from harness.catalog import DIRECTORY
 from harness.faults import Faults
 from harness.launcher import Launcher
@@ -62,7 +62,7 @@ def case_crash_without_output_before_a_restart(launcher: Launcher) -> None:
 
 
 def case_crash_of_a_server_that_is_never_stopped(programs: Path, tmp_path: Path) -> None:
-    crash(Server(str(programs / "needletail"), str(tmp_path / "data"), log_path=str(tmp_path / "log")))
+    crash(start_server(str(programs / "needletail"), str(tmp_path / "data"), folder=tmp_path))
 
 
 def case_crash_of_a_server_that_the_harness_did_not_start(launcher: Launcher) -> None:

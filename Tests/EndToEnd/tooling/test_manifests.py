@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 import yaml
-from harness import Process
+from harness import Node
 from harness.hosts import Host
 from harness.namespaces import private_network
 from harness.servers import ROOT
@@ -90,9 +90,10 @@ def containers_with_replica() -> list[Container]:
     return [*pod_containers(), replica]
 
 
-class Member(Process):
+class Instance:
+    """A container on its host. The manifest gives its node the whole command line."""
+
     def __init__(self, container: Container, host: Host, programs: Path, folder: Path) -> None:
-        super().__init__(str(folder / f"{container.host_name}.log"))
         self.container, self.host, self.programs = container, host, programs
         self.hosts_file, self.volume = folder / "hosts", folder / container.host_name
         self.volume.mkdir()
@@ -102,19 +103,26 @@ class Member(Process):
         for path, content in container.files.items():
             self.paths[path] = folder / f"{container.host_name}-{Path(path).name}"
             self.paths[path].write_text(content)
+        program, *flags = self.localize(container.command)
+        self.node = Node(Path(program), folder, container.host_name, flags)
+        self.node.settings, self.node.wrapper, self.node.probe = {}, self.inside([]), lambda _: self.is_ready()
 
-    def inside(self, command: list[str]) -> list[str]:
-        """The command on the member's host. Mounted paths lead to a temporary directory."""
-        words = [*(f"{name}={value}" for name, value in self.container.variables.items()), *command]
+    def localize(self, words: list[str]) -> list[str]:
+        """Mounted paths lead to a temporary directory."""
         for path, local in self.paths.items():
             words = [word.replace(path, str(local)) for word in words]
+        return words
+
+    def inside(self, command: list[str]) -> list[str]:
+        """The command on the member's host."""
+        words = self.localize([*(f"{name}={value}" for name, value in self.container.variables.items()), *command])
         return [*self.host.prefix, "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts_file),
                 "env", "-i", f"PATH={self.programs}", *words]
 
     def start(self) -> None:
         with self.hosts_file.open("a") as hosts:
             hosts.write(f"{self.host.address} {self.container.host_name}\n")
-        self.launch(self.inside(self.container.command), cwd=self.hosts_file.parent)
+        self.node.start()
 
     def probe(self, kind: str) -> int:
         """The HTTP status, or 0 if there was no response."""
@@ -125,7 +133,6 @@ class Member(Process):
         return 0
 
     def is_ready(self) -> bool:
-        assert self.alive(), self.log()
         if self.container.probes:
             return self.probe("readiness") == 200
         return subprocess.run(self.inside(self.container.health_command), capture_output=True, timeout=60).returncode == 0
@@ -137,39 +144,40 @@ class Member(Process):
 
 
 @pytest.fixture
-def members(request: pytest.FixtureRequest, programs: Path, tmp_path: Path) -> Iterator[list[Member]]:
+def members(request: pytest.FixtureRequest, programs: Path, tmp_path: Path) -> Iterator[list[Instance]]:
     """The members are not started. As in Docker and Kubernetes, a member's name resolves only after its first start."""
     containers = request.param()
     (tmp_path / "hosts").write_text("127.0.0.1 localhost\n")
     with private_network(len(containers)) as hosts:
-        created = [Member(container, host, programs, tmp_path) for container, host in zip(containers, hosts)]
+        created = [Instance(container, host, programs, tmp_path) for container, host in zip(containers, hosts)]
         yield created
-        for member in Process.running.intersection(created):
-            member.kill()
-            print(f"--- {member.container.host_name} ---\n{member.log()[-3000:]}")
+        for member in created:
+            member.node.close()
+            if member.node.was_started:
+                print(f"--- {member.container.host_name} ---\n{member.node.log()[-3000:]}")
 
 
-def start_all(members: list[Member]) -> None:
+def start_all(members: list[Instance]) -> None:
     for member in members:
         member.start()
     for member in members:
-        wait_for(f"{member.container.host_name} to be ready", member.is_ready)
+        member.node.ready()
 
 
 @pytest.mark.parametrize("members", [compose_containers, pod_containers], ids=["compose", "kubernetes"], indirect=True)
-def test_members_form_a_cluster_and_keep_its_data(members: list[Member]) -> None:
+def test_members_form_a_cluster_and_keep_its_data(members: list[Instance]) -> None:
     start_all(members)
     members[0].ctl("put", "greeting", "hello")
     # This connects to each advertised client URL.
     assert len(members[1].ctl("endpoint", "status", "--cluster").splitlines()) == len(members) == 3
-    assert [member.stop() for member in members] == [0, 0, 0]
+    assert [member.node.stop() for member in members] == [0, 0, 0]
     assert all(list(member.volume.glob("*/member")) for member in members), "the data is outside the volume"
     start_all(members)
     assert [member.ctl("get", "greeting", "--print-value-only") for member in members] == ["hello\n"] * 3
 
 
 @pytest.mark.parametrize("members", [pod_containers], ids=["kubernetes"], indirect=True)
-def test_only_the_readiness_probe_needs_a_quorum(members: list[Member]) -> None:
+def test_only_the_readiness_probe_needs_a_quorum(members: list[Instance]) -> None:
     first, *others = members
 
     def check_without_quorum() -> None:
@@ -180,17 +188,17 @@ def test_only_the_readiness_probe_needs_a_quorum(members: list[Member]) -> None:
     first.start()
     check_without_quorum()
     start_all(others)
-    wait_for("the first member to be ready", first.is_ready)
+    first.node.ready()
     for member in others:
-        member.kill()
+        member.node.kill()
     check_without_quorum()
-    first.stop()
+    first.node.stop()
     first.start()
     check_without_quorum()
 
 
 @pytest.mark.parametrize("members", [containers_with_replica], ids=["kubernetes"], indirect=True)
-def test_replica_follows_the_cluster_and_only_its_readiness_needs_it(members: list[Member]) -> None:
+def test_replica_follows_the_cluster_and_only_its_readiness_needs_it(members: list[Instance]) -> None:
     *cluster, replica = members
     start_all(cluster)
     [password] = replica.container.files.values()
@@ -204,8 +212,8 @@ def test_replica_follows_the_cluster_and_only_its_readiness_needs_it(members: li
     get = [f"--user=replica:{password}", "get", "greeting", "--print-value-only"]
     assert replica.ctl(*get) == "hello\n"
     for member in cluster:
-        member.kill()
-    assert replica.stop() == 0
+        member.node.kill()
+    assert replica.node.stop() == 0
     replica.start()
     wait_for("the startup probe", lambda: replica.probe("startup") == 200)
     assert replica.ctl(*get, "--consistency=s") == "hello\n"
@@ -253,7 +261,7 @@ def test_network_policy_admits_only_members_and_labelled_clients() -> None:
 
 
 @pytest.mark.parametrize("members", [pod_containers], ids=["kubernetes"], indirect=True)
-def test_the_port_that_admits_everyone_serves_no_keys(members: list[Member]) -> None:
+def test_the_port_that_admits_everyone_serves_no_keys(members: list[Instance]) -> None:
     start_all(members)
     port, _ = members[0].container.probes["readiness"]
     for method, path, body, status in [("GET", "/metrics", None, 200), ("POST", "/v3/kv/range", '{"key": "AA=="}', 404)]:
