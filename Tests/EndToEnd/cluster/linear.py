@@ -1,7 +1,7 @@
 """Concurrent clients on a real server that is killed now and then, or on a cluster with faults of all kinds; every
 request and answer is recorded, and `needletail-sim
 check-history` says whether one copy of the store, with its revisions, versions, transactions, compactions and leases, could have
-given those answers (docs/internals/checker.md has the format).
+given those answers (Tests/Simulation/checker.md has the format).
 
 The last checks are of the checker: the same history with one answer made stale, and with two answers' revisions exchanged, must
 not pass."""

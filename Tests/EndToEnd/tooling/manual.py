@@ -22,7 +22,7 @@ from harness.testbed import wait_for
 
 PAGES = sorted(
     page for pattern in (
-        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/README.md", "Tests/Simulation/README.md")
+        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/README.md", "Tests/Simulation/*.md")
     for page in glob.glob(pattern, root_dir=ROOT, recursive=True))
 FLAGS_PAGE = "docs/reference/server-flags.md"
 # A page should take less than a minute. The rest is a margin for a busy machine.
@@ -44,6 +44,11 @@ EXPECTED_OUTPUT = {
 # Flags of other programs that the manual mentions.
 FOREIGN_FLAGS = {
     "--keep",  # every script of Tests/EndToEnd
+    "--timed",  # every script of Tests/EndToEnd
+    "--columns",  # make mutants
+    "--starts",  # make mutants
+    "--cflags",  # pkg-config
+    "--libs",  # pkg-config
     "--control-plane",  # kubeadm
     "--patches",  # kubeadm
     "--for-run",  # python -m needletail convert
@@ -59,6 +64,8 @@ FOREIGN_FLAGS = {
 REMOVED = {"--ask", "--json", "--experimental-lease-reads", "--store-format", "needletail_mvcc_store_format"}
 # Top-level directories whose files the manual may name.
 SOURCE_DIRECTORIES = ["Sources", "Tests", "Benchmarks", "Fuzz", "Plugins", "proto", "perf", "packaging", "python", "docs", ".ci"]
+# Files that the manual tells its reader to create.
+READER_FILES = {"Sources/shop/main.swift", "visits.py"}
 # Phrases that the manual and the help must not use, with the standard term for each.
 DIALECT = {
     r"users (are|aren't|are not) asked for|asks? for users": "authentication is enabled",
@@ -341,7 +348,7 @@ def check_source_paths(report, files):
             if re.fullmatch(r"[\w.+*/-]+", word) and (
                     (slash and top in SOURCE_DIRECTORIES + modules) or re.search(r"\w\.(swift|py|proto)$", word)):
                 pattern = ("/" if top in SOURCE_DIRECTORIES else "*/") + word.rstrip("/").replace("NAME", "*")
-                if not fnmatch.filter(paths, pattern):
+                if word not in READER_FILES and not fnmatch.filter(paths, pattern):
                     yield word
 
     # The changelog also names files that were removed.
