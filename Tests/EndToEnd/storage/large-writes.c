@@ -10,7 +10,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "../C/check.h"
+#include "../../Embedding/C/check.h"
 
 static uint64_t count, value_size, streams, *words;
 static atomic_bool is_sampling;
