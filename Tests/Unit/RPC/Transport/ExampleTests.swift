@@ -26,7 +26,7 @@ import Testing
     var server = OutBuffer()
     defer { server.free() }
     var hello = Hello()
-    hello.serverVersion = "0.1.0"
+    hello.serverVersion = "0.8.0"
     hello.appendFrame(to: &server)
     let answer = server.openFrame()
     var response = PutResponse()
@@ -38,7 +38,7 @@ import Testing
     #expect(
       server.bytes.array
         == hex(
-          "11000000000001000000000000000000" + "080118808080012080082a05302e312e30"
+          "11000000000001000000000000000000" + "080118808080012080082a05302e382e30"
             + "0a000000020003000100000000000000" + "0a080801100218022001"))
   }
 }
