@@ -10,6 +10,7 @@ import resource
 import shutil
 import socket
 import subprocess
+import tempfile
 import time
 import urllib.request
 
@@ -195,7 +196,9 @@ def run(report, programs, folder, options, rng):
         run_without_descriptors(report, programs, folder, kind)
     run_too_few(report, programs, folder)
     run_small_files(report, programs, folder)
-    run_refused(report, programs, folder)
+    # On tmpfs, the WAL does not try io_uring.
+    with tempfile.TemporaryDirectory(prefix="needletail-test-", dir="/var/tmp") as on_disk:
+        run_refused(report, programs, on_disk)
 
 
 if __name__ == "__main__":
