@@ -1,5 +1,5 @@
 // The RocksDB functions that the benchmarks call, as F(result, name, parameters, arguments).
-// Tests/EndToEnd/test_bench_engines.py compares them with the library's header.
+// Tests/EndToEnd/bench/test_bench_engines.py compares them with the library's header.
 #pragma once
 
 #define NT_ROCKSDB_FUNCTIONS(F) \

@@ -258,7 +258,7 @@ static void paths_are_bytes(void) {
   CHECK(chdir("..") == 0);
 }
 
-/* Tests/EndToEnd/local-reads.c has the tests with a replica. */
+/* Tests/EndToEnd/replica/local-reads.c has the tests with a replica. */
 static void local_reads_without_a_replica(void) {
   nt_db *db = open_db("db"), *local = db;
   nt_txn *txn;

@@ -22,7 +22,8 @@ from harness.testbed import wait_for
 
 PAGES = sorted(
     page for pattern in (
-        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/README.md", "Tests/Simulation/*.md")
+        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs/**/*.md", "Tests/README.md", "Tests/Simulation/*.md",
+        "perf/results/README.md")
     for page in glob.glob(pattern, root_dir=ROOT, recursive=True))
 FLAGS_PAGE = "docs/reference/server-flags.md"
 # A page should take less than a minute. The rest is a margin for a busy machine.
@@ -54,11 +55,8 @@ FOREIGN_FLAGS = {
     "--for-run",  # python -m needletail convert
     "--no-parallel",  # swift test
     "--sanitize",  # swift build
-    "--check",  # sha256sum
-    "--ignore-missing",  # sha256sum
     "--silent",  # curl
     "--stdio",  # perf report
-    "--simplified",  # swift demangle
 }
 # Flags and metrics that no longer exist, which the changelog may still name.
 REMOVED = {"--ask", "--json", "--experimental-lease-reads", "--store-format", "needletail_mvcc_store_format"}

@@ -1,4 +1,4 @@
-// Covers etcd's advisories that no client can trigger. Tests/EndToEnd/advisories.py covers the others.
+// Covers etcd's advisories that no client can trigger. Tests/EndToEnd/security/advisories.py covers the others.
 import NeedletailMVCC
 import NeedletailMessages
 import Testing

@@ -1,5 +1,5 @@
 // The writer's side of local reads in the test's process: a real store in a shared database, and a status that the test
-// sets. Tests/EndToEnd/test_local_reads.py has the tests with a real replica.
+// sets. Tests/EndToEnd/replica/test_local_reads.py has the tests with a real replica.
 
 import Glibc
 import NeedletailBackend
