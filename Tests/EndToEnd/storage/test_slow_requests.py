@@ -131,7 +131,7 @@ def test_large_range_of_another_client(server):
 
         # A get that arrives in one batch with scans queues behind them. No machine scans two million keys within the threshold.
         lister.put_all({b"jobs/%05d" % number: b"1" for number in range(20_000)})
-        scan = (RANGE, message(f1=b"jobs/", f2=b"jobs0", f3=1, f6=4))
+        scan = (RANGE, message(f1=b"jobs/", f2=b"jobs0", f3=1, f5=2, f6=4))
         wait_for("a get that queues", lambda: victim.pipeline([scan] * 100 + [get(b"victim")]) and any(
             "queue_ms" in line for line in lines(server, "slow request", key="victim")))
 
