@@ -4,7 +4,7 @@ SWIFT_BUILD = $(SWIFT) build $$(.ci/requirements --flags)
 # `swift build -c release`, with flags and a CPU priority for each module.
 BUILD_RELEASE = .ci/swift-build
 # The programs in Tests/Released stay as they were.
-SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released,$(wildcard Tests/*)) Benchmarks Fuzz/Sources perf/count-reads.swift
+SOURCES   = Package.swift Plugins Sources $(filter-out Tests/Released Tests/README.md,$(wildcard Tests/*)) Benchmarks Fuzz/Sources perf/count-reads.swift
 PRODUCTS  = .build/release
 # With Swift's runtime in them, the programs run where no Swift is. A folder of its own: the flag compiles everything anew.
 STATIC    = --scratch-path .build-static --static-swift-stdlib
