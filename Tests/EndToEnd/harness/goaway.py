@@ -21,8 +21,10 @@ class Session:
 
     def __init__(self, client: socket.socket, server: socket.socket, limit: int) -> None:
         self.client, self.server = client, server
-        self.last_stream = 2 * limit - 1
-        self.unfinished = set(range(1, 2 * limit, 2))
+        # Requests are counted, because a client skips the ID of one that it cancels before sending it.
+        self.limit = limit
+        self.accepted: list[int] = []
+        self.finished: set[int] = set()
         self.lock = threading.Lock()
         # The server's SETTINGS must be the first frame.
         self.has_settings = threading.Event()
@@ -33,10 +35,12 @@ class Session:
 
     def forward_requests(self, source: BinaryIO) -> None:
         for kind, flags, stream, payload in frames(source):
-            if kind == HEADERS and stream == self.last_stream:
-                self.has_settings.wait()
-                self.respond(frame(GOAWAY, 0, 0, stream.to_bytes(4) + bytes(4)))
-            if stream <= self.last_stream:
+            if kind == HEADERS and len(self.accepted) < self.limit:
+                self.accepted.append(stream)
+                if len(self.accepted) == self.limit:
+                    self.has_settings.wait()
+                    self.respond(frame(GOAWAY, 0, 0, stream.to_bytes(4) + bytes(4)))
+            if stream == 0 or stream in self.accepted:
                 self.server.sendall(frame(kind, flags, stream, payload))
             elif kind == DATA and payload:
                 self.respond(frame(WINDOW_UPDATE, 0, 0, len(payload).to_bytes(4)))
@@ -47,8 +51,8 @@ class Session:
                 self.respond(frame(kind, flags, stream, payload))
                 self.has_settings.set()
                 if kind == RST_STREAM or kind == HEADERS and flags & END_STREAM:
-                    self.unfinished.discard(stream)
-                if not self.unfinished:
+                    self.finished.add(stream)
+                if len(self.finished) == self.limit:
                     break
             self.client.shutdown(socket.SHUT_WR)
         self.has_settings.set()
