@@ -58,7 +58,8 @@ struct SyncIntervalTests {
     #expect(try survivors(store) >= 1 && database.withWriter { database.needsSync(&$0) })
     TestClock.advance(ms: hour_ms)
     #expect(eventually { !hasThread(database) })
-    #expect(try survivors(store) == 2)
+    // The first checkpoint's last sync may have saved the update by chance.
+    #expect(try survivors(store) == 2 && !database.withWriter { database.needsSync(&$0) })
   }
 
   @Test(.testClock) func anOpenUpdateDelaysNoSync() throws {
