@@ -14,15 +14,7 @@ from .tables import TABLES
 
 FIGURES = TABLES | {"headline": headline}
 BLOCK = re.compile(r"^<!-- figure: (\S+) -->\n(?:(?!<!-- figure).)*?^<!-- /figure -->$", re.M | re.S)
-# The tables that the manual only links to.
-OTHER_TABLES = "perf/results/README.md"
-
-
-def pages() -> list[Path]:
-    """Like the picture, the page of the other tables is rendered only if another page refers to it."""
-    manual = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
-    is_linked = any(OTHER_TABLES in page.read_text(encoding="utf-8") for page in manual)
-    return [*manual, ROOT / OTHER_TABLES] if is_linked else manual
+PAGES = ["README.md", "docs/**/*.md", "perf/results/README.md"]
 
 
 def render(check: bool) -> list[str]:
@@ -47,7 +39,7 @@ def render(check: bool) -> list[str]:
         elif new != old:
             path.write_text(new, encoding="utf-8")
 
-    for page in pages():
+    for page in (page for pattern in PAGES for page in sorted(ROOT.glob(pattern))):
         name, old = str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")
         new, count = BLOCK.subn(block, old)
         if count != len(re.findall(r"^<!-- figure", old, re.M)):

@@ -148,7 +148,7 @@ def engine_rows(checkout: Path, name: str, speeds: dict[str, dict[str, int]], te
     rows = [{"label": label, "engine": label, "test": test, by: case, "n": 100, "rep": 1, "ops_per_s": speed}
             for case, own in speeds.items() for label, speed in own.items()]
     if not (checkout / "perf/results/engine.jsonl").exists():
-        shutil.copytree(ROOT / "perf/results", checkout / "perf/results", dirs_exist_ok=True)
+        shutil.copytree(ROOT / "perf/results", checkout / "perf/results", dirs_exist_ok=True, ignore=shutil.ignore_patterns("README.md"))
     shutil.copy(ROOT / "docs/latency.html", checkout / "docs")
     (checkout / f"perf/results/{name}.jsonl").write_text("\n".join([header, *map(json.dumps, rows)]) + "\n")
 
