@@ -31,6 +31,7 @@ extension KVServer {
   package func load(_ query: V2Query, _ view: SnapshotView) -> Bool {
     var out = OutBuffer.fallible
     defer { out.free() }
+    // Without fingers, as in `Store.load`.
     let view = view.concurrent
     return (try? store.getV2(view, query, nodesMax: Self.inlineNodesMax, bytesMax: MemoryLimit.loadBytes, into: &out))
       != nil
