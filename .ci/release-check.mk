@@ -29,12 +29,12 @@ SOAK_TALLY   ?=
 # Without a given seed, the soak tests take a fresh one. All other tests take the same seeds each time.
 FRESH := $(or $(NEEDLETAIL_SEED),$(shell od -An -N4 -tu4 /dev/urandom | tr -d ' '))
 CPUS  := $(shell nproc)
-# Only the engine's tests of corruption and errors look for leaks. Tests that crash logs and servers drop them without closing them.
-LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead|Folio|Shrink)Tests
+# Only some tests of the engine look for leaks. Tests that crash logs and servers drop them without closing them.
+LEAKFREE = BackendTests\.(Embedding|Corruption|ErrorInjection|Scrub|VerifiedRead|Folio|Shrink|Codec|CompressedTree|Training|TrainingFault|Conversion|OldDamage)Tests
 LEAKS    = ASAN_OPTIONS=detect_leaks=1 LSAN_OPTIONS=suppressions=$(CURDIR)/.ci/lsan-suppressions
 TSAN     = TSAN_OPTIONS=suppressions=$(CURDIR)/.ci/tsan-suppressions
 # The other tests have one thread, and some of them would take an hour.
-THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|/readersBesideAWriterThatTrains|TurnTests|VisibilityTests
+THREADED = (ServerTests|ClientTests|TransportTests|WALTests|SnapshotTests|MVCCTests)\.|ReclaimTests|ScrubTests|CursorTests|ColdReadTests|SyncIntervalTests|SharedCheckpointTests|ManyReadersTests|PooledReadTests|/checkpointsTakenDuringAnOpenUpdate|/syncDoesNotBlock|/readersBesideAWriterThatTrains|/eightWritersAndTheirReaders|/anOpenWaitsForAConversion|TurnTests|VisibilityTests
 SIM      = $(TESTED)/needletail-sim
 # These run a script of Tests/EndToEnd on the shipping build, with its assertions on time.
 script       = env PYTHONPATH=Tests/EndToEnd $(PYTHON) -m $(1) --programs $(PRODUCTS) --timed
@@ -82,7 +82,7 @@ test-packages: deps-test build install-test-wheel static
 	packaging/check .build-static/release dist/needletail-*.whl
 	$(MAKE) image PROGRAMS=.build-static/release
 
-test-kernels: deps-python $(if $(PROGRAMS),,static)
+test-kernels: deps-python build-released $(if $(PROGRAMS),,static)
 	@bash .ci/dependencies guest
 	NEEDLETAIL_KERNELS='$(KERNELS)' NEEDLETAIL_PROGRAMS='$(or $(PROGRAMS),.build-static/release)' $(PYTHON) -m pytest Tests/Guest -v --capture=no
 
@@ -102,7 +102,7 @@ soak-modules:
 
 soak-engine: lib install-test-wheel
 	NEEDLETAIL_KILLS=$(SOAK_KILLS) NEEDLETAIL_EVERY_STEP=1 Tests/Embedding/C/run $(LIB)
-	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests/test_turns.py -k test_kills
+	NEEDLETAIL_KILLS=$(SOAK_KILLS) PYTHONPATH=.build-python/site $(PYTHON) -m pytest python/tests -k test_kills_
 	NEEDLETAIL_OPS=2000000 NEEDLETAIL_IMAGES=$(SOAK_IMAGES) $(UNIT_TESTS) --seconds 2700 --filter 'MVCCTests.ModelTests|CrashTests/everyCrashInALongRandomWorkload'
 
 soak-kills: build-released

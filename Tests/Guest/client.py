@@ -43,7 +43,8 @@ match action:
             post("put", record(number))
             os.write(1, f"{port}:{number}\n".encode())
     case "intact":
-        for found in post("range", {"key": "AA==", "range_end": "AA=="}).get("kvs", []):
+        # The keys from "0" to "9".
+        for found in post("range", {"key": "MA==", "range_end": "Og=="}).get("kvs", []):
             number = int(b64decode(found["key"]))
             if found["value"] == record(number)["value"]:
                 print(f"{port}:{number}")

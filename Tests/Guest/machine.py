@@ -13,12 +13,15 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from harness.released import PREVIOUS_COMMIT, previous_server
+
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = CHECKOUT / ".build-guest"
 # The guest cannot download anything, so the libraries are those that the package depends on.
 PACKAGES = "systemd-sysv,dbus,udev,mount,procps,qemu-guest-agent,e2fsprogs,xfsprogs,python3,libnghttp2-14,libssl3,libstdc++6,liburing2,libyaml-0-2"
 # The timer check can fail on a busy host, the self-tests are slow, and periodic jobs would disturb the counts.
 BOOT_OPTIONS = "rw quiet console=ttyS0 panic=-1 no_timer_check cryptomgr.notests systemd.mask=timers.target"
+PROGRAMS = ("needletail", "needletailctl", "needletail-bench")
 DISKS = ("ext4", "xfs", "control")
 
 
@@ -50,15 +53,30 @@ def bootstrap(kernel: str) -> Path:
     return system
 
 
-def pack(programs: Path, directory: Path) -> Path:
-    """Returns an archive with the Debian package, the client, and the Swift libraries that dynamic binaries need."""
-    files = directory / "files"
-    host("env", "DPKG_DEB_COMPRESSOR_TYPE=none", CHECKOUT / "packaging/deb", programs, files)
-    shutil.copy(Path(__file__).with_name("client.py"), files)
-    (files / "lib").mkdir()
-    for program in ("needletail", "needletailctl", "needletail-bench"):
+def build_package(checkout: Path, programs: Path, package: Path) -> None:
+    """Also copies the Swift libraries that dynamic binaries need, into `lib` beside the package."""
+    Path(host("env", "DPKG_DEB_COMPRESSOR_TYPE=none", checkout / "packaging/deb", programs, package.parent)).rename(package)
+    for program in PROGRAMS:
         for library in re.findall(r"\S+/lib/swift/\S+", host("ldd", programs / program)):
-            shutil.copy(library, files / "lib")
+            shutil.copy(library, package.with_name("lib"))
+
+
+def previous_checkout(programs: Path, directory: Path) -> Path:
+    """The previous release's packaging, with its server. The other programs are today's, because only the server has been built."""
+    host("git", "-C", CHECKOUT, "archive", "--prefix=previous/", "-o", directory / "previous.tar", PREVIOUS_COMMIT, "packaging", "LICENSE")
+    host("tar", "-xf", directory / "previous.tar", "-C", directory)
+    for program in PROGRAMS:
+        (directory / "previous" / program).symlink_to(previous_server() if program == "needletail" else programs.absolute() / program)
+    return directory / "previous"
+
+
+def pack(programs: Path, directory: Path) -> Path:
+    """Returns an archive with the client, and the Debian packages of this release and the previous one."""
+    files, previous = directory / "files", previous_checkout(programs, directory)
+    (files / "lib").mkdir(parents=True)
+    build_package(CHECKOUT, programs, files / "current.deb")
+    build_package(previous, previous, files / "previous.deb")
+    shutil.copy(Path(__file__).with_name("client.py"), files)
     host("tar", "-cf", directory / "files.tar", "-C", files, ".")
     return directory / "files.tar"
 

@@ -30,7 +30,7 @@ def machine(request, archive, tmp_path_factory):
     machine = Machine(bootstrap(request.param), archive, tmp_path_factory.mktemp("guest"))
     request.addfinalizer(machine.cut_power)
     machine.power_on()
-    machine.run(f"tar -xf {device('archive')} -C /usr/local; ldconfig; dpkg -i /usr/local/*.deb; sync")
+    machine.run(f"tar -xf {device('archive')} -C /usr/local; ldconfig; dpkg -i /usr/local/current.deb; sync")
     return machine
 
 
@@ -91,6 +91,25 @@ def latest_log(guest):
 def test_the_service_is_enabled_and_keeps_its_data_over_a_restart(guest):
     guest.run(f"systemctl is-enabled needletail; systemctl start needletail; {CTL} put bird swift; systemctl restart needletail")
     assert guest.run(f"{CTL} get bird").split() == ["bird", "swift"]
+
+
+def test_installing_over_the_running_previous_release_keeps_its_data_and_settings(guest):
+    guest.run(f"""dpkg -P needletail; dpkg -i /usr/local/previous.deb
+        echo ETCD_NAME=chosen >>/etc/default/needletail; systemctl stop needletail; rm -r /var/lib/needletail/*; systemctl start needletail
+        {CTL} put bird swift; {CTL} put bird needletail
+        systemd-run --unit test-upgrade --collect -p StandardOutput=truncate:/run/acknowledged python3 /usr/local/client.py 2379 {SEED} stream
+        until [ -e /run/acknowledged ] && [ $(wc -l </run/acknowledged) -ge 200 ]; do systemctl is-active test-upgrade; sleep 1; done""")
+    file_version = "od -An -j8 -N4 -tu4 /var/lib/needletail/data/member/db"
+    assert guest.run(file_version) == "3"
+    # The package's restart ends the client, and `start` waits for that restart.
+    guest.run("""dpkg -i /usr/local/current.deb
+        while systemctl is-active test-upgrade; do sleep 1; done; systemctl start needletail""")
+    assert guest.run(file_version) == "4"
+    intact = guest.run(f"python3 /usr/local/client.py 2379 {SEED} intact").split()
+    assert set(guest.run("cat /run/acknowledged").split()) <= set(intact)
+    assert guest.run(f"{CTL} get bird --rev 2; {CTL} get bird").split() == ["bird", "swift", "bird", "needletail"]
+    assert guest.run("grep ^ETCD_NAME /etc/default/needletail") == "ETCD_NAME=chosen"
+    guest.run("systemctl stop needletail; needletail db check /var/lib/needletail/data")
 
 
 def test_the_units_filter_denies_no_call_that_the_kernel_has(guest):
