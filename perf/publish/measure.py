@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .packages import PACKAGES, write_packages
-from .results import PICTURE, PICTURED, RESULTS, ROOT, FigureError, Row, Unpublishable, is_disturbed, is_exact, read, stamp, validate
+from .results import PICTURE, PICTURED, RESULTS, ROCKSDB_REMEDY, ROOT, FigureError, Row, is_disturbed, is_exact, read, stamp, validate
 
 PUBLISHED = ROOT / "perf/published"
 # The only matrix that is published as needletail-bench has it built in. It runs on PACKAGES.
@@ -24,7 +24,6 @@ SCRIPTS = {
     "python": ".venv-test/bin/python perf/python-reads --records 1000000 --gets 200000 --rounds 5",
     "duplicates-python": ".venv-test/bin/python perf/python-duplicates --rounds 5",
 }
-ROCKSDB_REMEDY = "set ROCKSDB to the directory of a librocksdb.so without assertions, such as conda-forge's"
 REPORT = "docs/latency.html"
 GENERATED = ["perf/results", "README.md", "docs/performance.md", PICTURE, REPORT]
 # Git's pathspec for everything else.
@@ -154,8 +153,6 @@ def run_matrix(name: str, programs: Path, peers: Peers, data: Row, out: Path) ->
     running, before = out.with_name(f"{name}.running.jsonl"), cpu_seconds()
     run(*matrix(name, programs, peers), "--out", running.relative_to(ROOT), "--resume", env=environment(peers))
     header, *rows = read(running)
-    if handicapped := next((row for row in rows if "handicap" in row), None):
-        raise Unpublishable(name, f"{handicapped['label']} is {handicapped['handicap']}: {ROCKSDB_REMEDY}")
     # The command line would publish the paths of this machine.
     header["args"] = re.sub(r"--etcd \S+", "--etcd etcd", header["args"])
     # Some tests do not record foreign_cpu. They get that of the whole run.

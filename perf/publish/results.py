@@ -14,6 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "perf/results"
 MAX_FOREIGN_CPU = 0.1
 PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "etcd": "etcd", "valkey": "Valkey", "py-lmdb": "py-lmdb"}
+ROCKSDB_REMEDY = "set ROCKSDB to the directory of a librocksdb.so without assertions, such as conda-forge's"
 Row = dict[str, Any]
 PICTURE = "docs/latency.svg"
 # The measurement of the HTML report, and of the picture's first panel.
@@ -73,6 +74,8 @@ def validate(name: str, header: Row, rows: list[Row]) -> None:
         raise Unpublishable(name, f'the commit is "{inexact[0]}"; an exact commit is required')
     if header.get("schema") != 3 or header["build"] != "release":
         raise Unpublishable(name, f"a {header.get('build')} build wrote schema {header.get('schema')}; a release build and schema 3 are required")
+    if handicapped := next((row for row in rows if "handicap" in row), None):
+        raise Unpublishable(name, f"{handicapped['label']} is {handicapped['handicap']}: {ROCKSDB_REMEDY}")
     if disturbed := sum(is_disturbed(header | row) for row in rows):
         raise Unpublishable(name, f"foreign_cpu is above 10% in {disturbed} of {len(rows)} measurements; an idle machine is required")
 
@@ -86,6 +89,11 @@ def load(name: str) -> list[Row]:
 
 def where(rows: list[Row], **fields: Any) -> list[Row]:
     return [row for row in rows if all(row.get(key) == value for key, value in fields.items())]
+
+
+def is_peer(row: Row) -> bool:
+    """A comparison system, unless it is behind Needletail's replica."""
+    return str(row.get("server") or row["engine"]).startswith(tuple(PEERS)) and not row.get("replicas")
 
 
 def is_disturbed(row: Row) -> bool:

@@ -6,7 +6,7 @@ from fractions import Fraction
 from functools import partial
 from statistics import median
 
-from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, is_saturated, load, origin, percentile, where
+from .results import PICTURED, ROOT, Row, Unpublishable, conditions, distinct, is_peer, is_saturated, load, origin, percentile, where
 
 Cell = Callable[[list[Row]], str]
 # The titles of columns, in their order. Other labels follow as they are.
@@ -26,10 +26,9 @@ TESTS = {
     "get": "gets", "getfresh": "gets, one transaction each", "multiget": "keys in batches of 16", "scan100": "records in scans of 100",
     "multiget256": "keys in batches of 256", "scan10k": "records in scans of 10,000", "full": "records in a full scan",
     "load": "random inserts, one sync", "churn": "overwrites with concurrent syncs",
-    "commit1": "durable commits of 1 record", "miss": "gets of missing keys",
+    "commit1": "durable commits of 1 record", "miss": "gets of missing keys", "getfirst": "first gets",
+    "getseq": "first gets in key order", "seek": "seeks", "queue": "records through a queue",
 }
-# The measurements of reads from disk.
-FROM_DISK = ["uncached", "larger-than-memory"]
 CLIENT_BOUND = "† The client was over 90% busy in at least one repetition, so the server may be faster. Compare CPU times."
 
 
@@ -80,14 +79,29 @@ def size(field: str) -> Cell:
     return lambda rows: f"{digits(middle(rows, field) / 2**20)} MiB"
 
 
-def ratio(rows: list[Row], baseline: list[Row]) -> str:
-    """The ratio of the medians, and the range of the ratios of single repetitions. A rate that the client limited has no ratio."""
-    def merit(own: list[Row]) -> float:
-        return 1 / middle(own, "server_cpu_us_per_request") if by_cpu_time else speed(own)
+def merit(rows: list[Row], by_cpu_time: bool) -> float:
+    return 1 / middle(rows, "server_cpu_us_per_request") if by_cpu_time else speed(rows)
 
+
+def lead(rows: list[Row], baseline: list[Row]) -> float:
+    """The ratio of the medians. If the client limited a rate, the CPU times are compared instead."""
     by_cpu_time = is_client_bound(rows + baseline)
-    each = [merit([row]) / merit(other) for row in rows if (other := where(baseline, rep=row["rep"]))]
-    return f"{digits(merit(rows) / merit(baseline))}× ({digits(min(each))}–{digits(max(each))})" + " per CPU second" * by_cpu_time
+    return merit(rows, by_cpu_time) / merit(baseline, by_cpu_time)
+
+
+def ratio(rows: list[Row], baseline: list[Row]) -> str:
+    """The lead, and the range of the leads in single repetitions."""
+    by_cpu_time = is_client_bound(rows + baseline)
+    each = [merit([row], by_cpu_time) / merit(other, by_cpu_time) for row in rows if (other := where(baseline, rep=row["rep"]))]
+    return f"{digits(lead(rows, baseline))}× ({digits(min(each))}–{digits(max(each))})" + " per CPU second" * by_cpu_time
+
+
+def fastest_peer(rows: list[Row]) -> list[Row]:
+    """The results of the fastest configuration of any comparison system."""
+    peers = [row for row in rows if is_peer(row)]
+    if not peers:
+        raise Unpublishable(rows[0]["file"], f"no comparison system has run the test {rows[0]['test']}")
+    return max(grouped(peers, lambda row: str(row["label"])).values(), key=lambda own: merit(own, is_client_bound(peers)))
 
 
 def system_title(row: Row) -> str:
@@ -139,11 +153,34 @@ def engine_rate(rows: list[Row]) -> str:
     return rate(rows) + written
 
 
-def engines(name: str, baseline: str = "lmdb") -> str:
+def thin(row: Row) -> int:
+    return int(row.get("conditions", {}).get("thin", 1))
+
+
+def case_title(rows: list[Row], row: Row) -> str:
+    """The test, and what distinguishes the row from the others of that test."""
+    others = where(rows, test=row["test"])
+    words = [test_title(row)]
+    if lengths := {thin(other) for other in others} - {thin(row)}:
+        words.append("short run" if thin(row) > max(lengths) else "long run")
+    if share := row.get("memory_share"):
+        words.append(f"memory for {'all' if share == 1 else Fraction(share).limit_denominator(100)}")
+    if "per_key" in row:
+        words.append(f"{row['per_key']:,} values per key")
+    if any(other.get("shape") != row.get("shape") for other in others):
+        words.append(f"`{row['shape']}`")
+    return ", ".join(words)
+
+
+def by_case(rows: list[Row]) -> dict[str, list[Row]]:
+    """An engine's results, with the short runs first."""
+    return grouped(sorted(rows, key=thin, reverse=True), partial(case_title, rows))
+
+
+def engines(name: str) -> str:
     rows = load(name)
-    return table(rows, [f"{rows[0]['n']:,} records, per second", *systems(rows).values(), f"Needletail ÷ {SYSTEMS[baseline]} (range)"], (
-        [line, *across(rows, group, engine_rate), ratio(where(group, label="backend"), where(group, label=baseline))]
-        for line, group in grouped(rows, test_title).items()))
+    return table(rows, [f"{rows[0]['n']:,} records, per second", *systems(rows).values(), "Needletail ÷ the fastest other (range)"], (
+        [line, *across(rows, group, engine_rate), ratio(where(group, label="backend"), fastest_peer(group))] for line, group in by_case(rows).items()))
 
 
 def throughput_title(rows: list[Row]) -> str:
@@ -228,61 +265,37 @@ def replica() -> str:
         *([f"{SYSTEMS['floor']}: {title}", cost(group), "–", "–"] for title, group in grouped(where(measured, label="floor"), load_title).items())])
 
 
-def shape_ratios(name: str, label: str, test: str) -> dict[str, float]:
-    """The speed relative to LMDB's, by shape."""
-    groups = grouped(where(load(name), test=test), lambda row: f"`{row['shape']}`")
-    return {shape: speed(where(group, label=label)) / speed(where(group, label="lmdb")) for shape, group in groups.items()}
-
-
 def shapes(name: str, *tests: str) -> str:
+    def cell(own: list[Row]) -> str:
+        peer = fastest_peer(own)
+        huge, small = (digits(lead(where(own, label=label), peer)) for label in ("backend", "small-pages"))
+        return f"{huge}× ({small}×) {system_title(peer[0])}"
+
     rows = load(name)
-    columns = [[shape_ratios(name, label, test) for label in ("backend", "small-pages")] for test in tests]
-    return table(rows, [f"{rows[0]['n']:,} records, Needletail ÷ LMDB", *tests], (
-        [shape, *(f"{digits(huge[shape])}× ({digits(small[shape])}×)" for huge, small in columns)] for shape in columns[0][0]))
+    return table(rows, [f"{rows[0]['n']:,} records, Needletail ÷ the fastest other", *tests], (
+        [shape, *(cell(where(group, test=test)) for test in tests)] for shape, group in grouped(rows, lambda row: f"`{row['shape']}`").items()))
 
 
-def fastest(rows: list[Row], engine: str = "") -> list[Row]:
-    """The results of the fastest comparison system, or of the fastest configuration of one."""
-    return max((where(rows, label=label) for label in systems(rows) if label not in OUR_ENGINES and label.startswith(engine)), key=speed)
-
-
-def by_horizon(rows: list[Row]) -> dict[str, list[Row]]:
-    """Groups reads from disk by their test. A test that ran for two lengths has a group for each, and the short ones come first."""
-    def thin(row: Row) -> int:
-        return int(row.get("conditions", {}).get("thin", 1))
-
-    def title(row: Row) -> str:
-        others = {thin(other) for other in where(rows, test=row["test"])} - {thin(row)}
-        return test_title(row) + ("" if not others else ", short run" if thin(row) > max(others) else ", long run")
-
-    return grouped(sorted(rows, key=thin, reverse=True), title)
-
-
-def from_disk(name: str) -> str:
-    rows = load(name)
-    return table(rows, [f"{rows[0]['n']:,} records, per second", *systems(rows).values(), "Needletail ÷ the fastest other (range)"], (
-        [line, *across(rows, group, rate), ratio(where(group, label="backend"), fastest(group))] for line, group in by_horizon(rows).items()))
+def real_records() -> list[Row]:
+    """Unlike the matrices of perf/published, the built-in one calls LMDB without read-ahead `lmdb`."""
+    return [row | {"label": "lmdb-nordahead"} if row["label"] == "lmdb" else row for row in load("real-data")]
 
 
 def real_data() -> str:
     def size_per_byte(own: list[Row]) -> float:
         return middle(own, "used_bytes") / middle(own, "data_bytes")
 
-    def title(row: Row) -> str:
-        share = Fraction(row["memory_share"]).limit_denominator(100)
-        return f"{test_title(row)}, memory for {'all' if share == 1 else share}"
-
-    # Unlike the matrices of perf/published, the built-in one calls LMDB without read-ahead `lmdb`.
-    rows = [row | {"label": "lmdb-nordahead"} if row["label"] == "lmdb" else row for row in load("real-data")]
+    rows = real_records()
     loads, reads = where(rows, test="load"), [row for row in rows if row["test"] != "load"]
     sizes = {label: size_per_byte(where(loads, label=label)) for label in systems(rows)}
     smallest = min(size for label, size in sizes.items() if label not in OUR_ENGINES)
+    cases = {TESTS["load"]: loads} | by_case(sorted(reads, key=lambda row: (row["test"], -row["memory_share"])))
     head = [f"{rows[0]['n']:,} records of {scaled(middle(loads, 'data_bytes') / 1e6, 'MB', 'GB')}, per second", *systems(rows).values(),
             *(f"{SYSTEMS[label]} ÷ the best other (range)" for label in OUR_ENGINES)]
     return table(rows, head, [
         ["size: bytes in use per byte of data", *map(digits, sizes.values()), *(f"{digits(sizes[label] / smallest)}× the size" for label in OUR_ENGINES)],
-        *([line, *across(rows, group, rate), *(ratio(where(group, label=label), fastest(group)) for label in OUR_ENGINES)]
-          for line, group in grouped(sorted(reads, key=lambda row: (row["test"], -row["memory_share"])), title).items())])
+        *([line, *across(rows, group, rate), *(ratio(where(group, label=label), fastest_peer(group)) for label in OUR_ENGINES)]
+          for line, group in cases.items())])
 
 
 def duplicates() -> str:
@@ -362,6 +375,6 @@ TABLES: dict[str, Callable[[], str]] = {
     "memory": memory, "large-values": large_values, "ranges": ranges, "mixed": mixed, "replica": replica,
     "kubernetes-writes": kubernetes_writes, "cold-ranges": cold_ranges,
     "shapes": partial(shapes, "shapes", "get", "seek", "scan100", "load", "queue"), "first": partial(shapes, "first", "getfirst", "getseq"),
-    **{name: partial(engines, name) for name in ("engine", "engine-writes")}, **{name: partial(from_disk, name) for name in FROM_DISK},
-    "python": partial(engines, "python", "py-lmdb"), "duplicates": duplicates, "real-data": real_data, "thresholds": thresholds,
+    **{name: partial(engines, name) for name in ("engine", "engine-writes", "uncached", "larger-than-memory", "python")},
+    "duplicates": duplicates, "real-data": real_data, "thresholds": thresholds,
 }

@@ -5,5 +5,6 @@ configurations:
   lmdb:    {engine: lmdb}
   backend: {engine: backend}
   small-pages: {engine: backend, options: [huge-pages=no]}
+  rocksdb: {engine: rocksdb}
 tests: [getfirst, getseq]
 repetitions: 5
