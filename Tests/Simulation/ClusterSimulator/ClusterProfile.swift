@@ -17,7 +17,6 @@ struct ClusterProfile {
   /// A Raft message is dropped if this many bytes are queued on its connection.
   let backlogMax: Int
   let usesAuth: Bool
-  /// Each process may speak any version of the peer protocol.
   /// Whether the run ends with `SimulatedCluster+Disasters.swift`. Never with a quota, which could reject that phase's
   /// writes.
   let hasDisasters: Bool

@@ -87,7 +87,6 @@ extension SimulatedCluster {
       : SimulatedRequest(.memberUpdate, MemberUpdateRequest(id: member.id, peerURLs: [member.url]))
     request.caller = caller
     request.onResponse = { [unowned self, since = auth.acknowledgedIndex] response in
-      // Version 1 of the peer protocol does not carry the caller.
       guard response.error == nil, !auth.mayHavePermitted(caller, since: since),
         leader().map(isAheadOfOracle) != true
       else { return }

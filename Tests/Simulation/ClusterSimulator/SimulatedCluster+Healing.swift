@@ -14,12 +14,13 @@ extension SimulatedCluster {
     for member in members { try repair(member) }
     let (goals, committed) = (clients.map { $0.responseCount + 3 }, oracle.applied)
     // Pauses, restarts and slow writes that have begun end within half a second.
-    let deadline_ns = now_ns + 500_000_000 + 20 * Int64(options.election_ns)
-    guard try run(until: deadline_ns, { unhealed(goals, committed) }) else { return false }
+    let elections_ns = 20 * Int64(options.election_ns)
+    guard try run(until: now_ns + 500_000_000 + elections_ns, { unhealed(goals, committed) }) else { return false }
     note("the clients stop")
     phase = .quiet
     // Long leases are revoked after a second, the others expire, and a rejected expiry is repeated after 3 s.
-    return try run(until: now_ns + 6_000_000_000, leftover)
+    // Before that, a request that is still in flight may remove the leader.
+    return try run(until: now_ns + elections_ns + 6_000_000_000, leftover)
   }
 
   func repair(_ member: SimulatedMember) throws {
