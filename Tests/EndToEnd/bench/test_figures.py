@@ -130,6 +130,7 @@ def test_changed_block_fails_the_check(checkout: Path) -> None:
     ("perf/results/puts.jsonl", '"ops_per_s":', '"other":', "puts: a measurement lacks ops_per_s"),
     ("perf/results/puts.jsonl", "0123456789ab", "0123456789ab with changes", "an exact commit is required"),
     ("perf/results/puts.jsonl", '"foreign_cpu":0.1', '"foreign_cpu":0.2', "above 10% in 1 of 4"),
+    ("perf/results/puts.jsonl", '"foreign_cpu":0.1', '"handicap":"slowed"', "puts: valkey is slowed"),
     ("perf/results/local.jsonl", '"rep":1', '"rep":2', "docs/latency.html was not generated from the stored result"),
     ("perf/results/puts.jsonl", '"commit":"0123', '"commit":"abcd', "different commits: 0123456789ab (gets, local, puts), abcd456789ab (puts)"),
     ("perf/results/local.jsonl", '"replica_commit":"0123', '"replica_commit":"abcd', "abcd456789ab (local)"),
@@ -161,17 +162,34 @@ def cells(checkout: Path, page: str, figure: str) -> list[list[str]]:
     return [line[2:-2].split(" | ") for line in (checkout / page).read_text().splitlines() if line.startswith("|")][2:]
 
 
-def test_headline_has_the_worst_shape_and_page_size(checkout: Path) -> None:
-    engine_rows(checkout, "shapes", {"a": {"lmdb": 10, "backend": 30, "small-pages": 12}, "b": {"lmdb": 20, "backend": 25, "small-pages": 22}})
-    assert cells(checkout, "README.md", "headline")[0][2:] == ["22.0", "LMDB: 20.0"]
+@pytest.mark.parametrize("line, name, test", [(0, "first", "getfirst"), (1, "shapes", "get")])
+@pytest.mark.parametrize("rocksdb, expected", [(9, ["22.0", "LMDB: 20.0"]), (15, ["12.0", "RocksDB: 15.0"])])
+def test_headline_has_the_worst_shape_and_page_size(checkout: Path, line: int, name: str, test: str, rocksdb: int, expected: list[str]) -> None:
+    engine_rows(checkout, name, {"a": {"lmdb": 10, "rocksdb": rocksdb, "backend": 30, "small-pages": 12},
+                                 "b": {"lmdb": 20, "rocksdb": 1, "backend": 25, "small-pages": 22}}, test)
+    assert cells(checkout, "README.md", "headline")[line][2:] == expected
 
 
-def test_reads_from_disk_are_compared_with_the_fastest_configuration(checkout: Path) -> None:
-    engine_rows(checkout, "uncached", {"full": {"lmdb": 5, "lmdb-nordahead": 80, "rocksdb": 160, "backend": 40}}, by="test")
-    engine_rows(checkout, "larger-than-memory", {"get": {"lmdb": 10, "lmdb-nordahead": 1, "backend": 9}}, by="test")
-    usual, worst = cells(checkout, "README.md", "headline")[-2:]
-    assert usual[2:] == ["9.00", "LMDB: 10.0"] and worst[2:] == ["40.0", "LMDB: 80.0"] and "full scan" in worst[0]
-    assert cells(checkout, "docs/performance.md", "uncached")[0][-1].startswith("0.250× ")
+@pytest.mark.parametrize("name", ["engine", "first", "shapes", "uncached", "larger-than-memory", "python", "duplicates-python"])
+def test_worst_read_is_that_of_any_measurement_beside_its_fastest_peer(checkout: Path, name: str) -> None:
+    speeds = {"lmdb": 5, "lmdb-nordahead": 80, "rocksdb": 160_000, "backend": 2}
+    engine_rows(checkout, name, {"get": speeds | {"backend": 100_000}, "getfirst": speeds | {"backend": 100_000}, "full": speeds,
+                                 "load": speeds | {"backend": 1}}, by="test")
+    assert cells(checkout, "README.md", "headline")[-1] == ["Worst read of all: records in a full scan", "per second", "2.00", "RocksDB: 160 k"]
+
+
+def test_worst_read_may_be_a_served_one_and_has_a_peer_of_the_same_read_mode(checkout: Path) -> None:
+    engine_rows(checkout, "first", {"a": {"backend": 1, "lmdb": 1}}, "getfirst")
+    store(checkout, "replica", [
+        {"label": f"{replicas} {reads}", "server": "etcd", "test": "get", "connections": 1, "depth": 1, "reads": reads, "replicas": replicas,
+         "ops_per_s": rate} for replicas, reads, rate in ((0, "linearizable", 100_000), (1, "linearizable", 1), (0, "serializable", 200_000))])
+    assert cells(checkout, "README.md", "headline")[-1][2:] == ["1.00", "etcd: 100 k"]
+
+
+def test_tables_compare_with_the_fastest_configuration_of_any_peer(checkout: Path) -> None:
+    engine_rows(checkout, "engine", {"get": {"lmdb": 5, "lmdb-nordahead": 80, "rocksdb": 8, "backend": 40, "small-pages": 400},
+                                     "miss": {"lmdb": 5, "rocksdb": 160, "backend": 40}}, by="test")
+    assert [line[-1].split()[0] for line in cells(checkout, "docs/performance.md", "engine")] == ["0.500×", "0.250×"]
 
 
 def network_rows(checkout: Path) -> None:
@@ -179,7 +197,7 @@ def network_rows(checkout: Path) -> None:
     def latencies(milliseconds: float) -> dict:
         return {"latency_hdr": histogram([milliseconds * 1e6] * 1_000), "saturated": False, "missed_rate": False}
 
-    engine_rows(checkout, "first", {"a": {"backend": 1}})
+    engine_rows(checkout, "first", {"a": {"backend": 1, "lmdb": 1}}, "getfirst")
     path = checkout / "perf/results/network.jsonl"
     header, *rows = map(json.loads, path.read_text().splitlines())
     for row in rows:
@@ -202,7 +220,7 @@ def test_network_latencies_are_in_round_trips_by_mode_size_and_put_rate(checkout
 
 def test_headline_has_a_follower_of_three_members_beside_rare_puts(checkout: Path) -> None:
     network_rows(checkout)
-    *_, ours, theirs = cells(checkout, "README.md", "headline")[2]
+    *_, ours, theirs = cells(checkout, "README.md", "headline")[3]
     assert [float(number) for number in re.findall(r"([\d.]+) ms", ours + theirs)] == pytest.approx([20, 10, 80], rel=0.01)
 
 
@@ -343,10 +361,11 @@ def test_real_data_compares_both_kinds_of_trees_with_the_best_peer(checkout: Pat
     engines = {"lmdb": (160, 10), "backend": (120, 20), "compressed": (50, 80), "rocksdb": (25, 40)}
     store(checkout, "real-data", [
         {"label": label, "engine": label, "data_bytes": 100} | fields for label, (size, rate) in engines.items()
-        for fields in ({"test": "load", "used_bytes": size}, {"test": "get", "memory_share": 0.125, "ops_per_s": rate},
+        for fields in ({"test": "load", "used_bytes": size, "ops_per_s": 2 * size}, {"test": "get", "memory_share": 0.125, "ops_per_s": rate},
                        {"test": "get", "memory_share": 1, "ops_per_s": 100})], package_list={"name": "Debian 12.1"})
-    size, everything, eighth = cells(checkout, "docs/performance.md", "real-data")
+    size, inserts, everything, eighth = cells(checkout, "docs/performance.md", "real-data")
     assert size[1:] == ["1.20", "0.500", "1.60", "0.250", "4.80× the size", "2.00× the size"]
+    assert inserts[1:] == ["240", "100", "320", "50.0", "0.750× (0.750–0.750)", "0.312× (0.312–0.312)"]
     assert everything[0] == "gets, memory for all"
     assert eighth == ["gets, memory for 1/8", "20.0", "80.0", "10.0", "40.0", "0.500× (0.500–0.500)", "2.00× (2.00–2.00)"]
     page = (checkout / "docs/performance.md").read_text()
@@ -363,12 +382,24 @@ def test_client_bound_rate_has_no_ratio(checkout: Path, bound: bool, expected: s
     assert replica[2] == expected and floor[:2] == ["No work: get, 1 × 1", f"400{' †' * bound} (1.00 µs)"]
 
 
-@pytest.mark.parametrize("bound, expected", [(False, ["gets/s", "1.00 k"]), (True, ["CPU time", "2.00 µs"])])
-def test_headline_has_no_client_bound_rate(checkout: Path, bound: bool, expected: list[str]) -> None:
-    engine_rows(checkout, "first", {"a": {"backend": 1}})
-    store(checkout, "gets", [{"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "ops_per_s": 1000,
-                              "server_cpu_us_per_request": 2, "client_bound": bound and label != "etcd"} for label in ("needletail-grpc", "etcd")])
-    assert cells(checkout, "README.md", "headline")[1][1:3] == expected
+@pytest.mark.parametrize("bound, expected", [(False, ["gets/s", "1.00 k", "Valkey: 900"]), (True, ["CPU time", "2.00 µs", "etcd: 3.00 µs"])])
+def test_headline_has_the_fastest_server_and_no_client_bound_rate(checkout: Path, bound: bool, expected: list[str]) -> None:
+    engine_rows(checkout, "first", {"a": {"backend": 1, "lmdb": 1}}, "getfirst")
+    store(checkout, "gets", [
+        {"label": label, "server": label, "test": "get", "connections": 1, "depth": 1, "ops_per_s": rate, "server_cpu_us_per_request": cpu,
+         "client_bound": bound and label != "etcd"}
+        for label, rate, cpu in (("needletail-grpc", 1000, 2), ("etcd", 300, 3), ("valkey", 900, 4), ("floor", 2000, 1))],
+        programs={})
+    assert cells(checkout, "README.md", "headline")[2][1:] == expected
+
+
+def test_headline_has_both_kinds_of_trees_with_memory_for_half(checkout: Path) -> None:
+    engine_rows(checkout, "first", {"a": {"backend": 1, "lmdb": 1}}, "getfirst")
+    store(checkout, "real-data", [
+        {"label": label, "engine": label, "test": "get", "memory_share": share, "ops_per_s": rate * share}
+        for label, rate in {"lmdb": 10, "backend": 20, "compressed": 80, "rocksdb": 30, "rocksdb-zstd": 40}.items() for share in (1, 0.5)])
+    *_, ours, theirs = cells(checkout, "README.md", "headline")[4]
+    assert ours.startswith("10.0; 40.0 [compressed]") and theirs == "RocksDB, zstd: 20.0"
 
 
 def test_python_has_the_commit_of_its_sources(checkout: Path) -> None:
