@@ -21,7 +21,9 @@ class Contest(NamedTuple):
 
     def line(self, use: str, unit: str = "gets/s") -> list[str]:
         quantity, cell = ("CPU time", cpu_time) if is_client_bound(self.ours + self.peer) else (unit, rate)
-        return [use, quantity, cell(self.ours), f"{system_title(self.peer[0])}: {cell(self.peer)}"]
+        # A matrix's axes extend the label of a server.
+        peer = self.peer[0] | {"label": self.peer[0].get("server") or self.peer[0]["label"]}
+        return [use, quantity, cell(self.ours), f"{system_title(peer)}: {cell(self.peer)}"]
 
 
 def contests(cases: dict[str, list[Row]]) -> list[Contest]:
