@@ -44,8 +44,8 @@ NT_INLINE bool passes(const Tie *tie, long slot) {
     const long other = u16(tail - 2), end = other - 8 - tie->start;
     Window own = tie->window, stored;
     memcpy(&stored, tail + tie->start, WINDOW);
-    const long first = __builtin_ctzl(NT_MASK(32, own != stored) & tie->inside | 1ul << WINDOW);
-    if (likely(first < WINDOW | end <= WINDOW)) return first >= end | (uint64_t)NT_MASK(32, own >= stored) >> first & 1;
+    const long first = __builtin_ctzl((NT_MASK(32, own != stored) & tie->inside) | 1ul << WINDOW);
+    if (likely(first < WINDOW | end <= WINDOW)) return (first >= end) | ((uint64_t)NT_MASK(32, own >= stored) >> first & 1);
     const long last = min(other, tie->rest) - 8 - WINDOW;
     for (long at = 0; at < last && likely(slot + 2 + last + WINDOW <= tie->page_size);) {
       at = min(at + WINDOW, last);
