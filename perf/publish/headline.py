@@ -40,13 +40,13 @@ def worst(candidates: list[Contest]) -> Contest:
 def embedded(use: str, name: str, test: str) -> list[str]:
     """The shape and the page size with the smallest lead."""
     cases = by_case(where(load(name), test=test))
-    return worst(contests(cases)).line(f"{use}, worst of {len(cases)} kinds of keys")
+    return worst(contests(cases)).line(f"{use}, smallest lead among {len(cases)} key shapes")
 
 
 def served() -> list[str]:
     rows = by_load("gets")
     busiest = where(rows, connections=rows[-1]["connections"], depth=rows[-1]["depth"])
-    return Contest("", where(busiest, label="needletail-grpc"), fastest_peer(busiest)).line("Served get over gRPC")
+    return Contest("", where(busiest, label="needletail-grpc"), fastest_peer(busiest)).line("Served get, pipelined over gRPC")
 
 
 def at_a_follower() -> list[str]:
@@ -54,7 +54,7 @@ def at_a_follower() -> list[str]:
     rows = by_put_rate(where(load("network"), sites=None, members=3, endpoint="follower", reads="linearizable"))[0]
     modes = {title: latency(own, [50]) for title, own in by_mode(rows).items()}
     etcd = next(f"{title}: {median}" for title, median in modes.items() if title.startswith("etcd"))
-    leased = f"{modes['Needletail, `--read-leases=all`']} with [read leases](docs/operate/read-modes.md)"
+    leased = f"{modes['Needletail, `--read-leases=all`']} with [read leases](docs/operate/read-modes.md) and rare writes"
     return [f"Linearizable get at a follower, {rows[0]['rtt_ns'] / 1e6:g} ms away", "median time", f"{modes['Needletail']}; {leased}", etcd]
 
 
