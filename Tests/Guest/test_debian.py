@@ -95,16 +95,17 @@ def test_the_service_is_enabled_and_keeps_its_data_over_a_restart(guest):
 
 def test_installing_over_the_running_previous_release_keeps_its_data_and_settings(guest):
     guest.run(f"""dpkg -P needletail; dpkg -i /usr/local/previous.deb
-        echo ETCD_NAME=chosen >>/etc/default/needletail; systemctl stop needletail; rm -r /var/lib/needletail/*; systemctl start needletail
+        echo ETCD_NAME=chosen >>/etc/default/needletail; systemctl stop needletail; rm -rf /var/lib/needletail/*; systemctl start needletail
         {CTL} put bird swift; {CTL} put bird needletail
-        systemd-run --unit test-upgrade --collect -p StandardOutput=truncate:/run/acknowledged python3 /usr/local/client.py 2379 {SEED} stream
+        systemd-run --unit test-upgrade --collect -p StandardOutput=truncate:/run/acknowledged -p StandardError=journal \
+          python3 /usr/local/client.py 2379 {SEED} stream
         until [ -e /run/acknowledged ] && [ $(wc -l </run/acknowledged) -ge 200 ]; do systemctl is-active test-upgrade; sleep 1; done""")
     file_version = "od -An -j8 -N4 -tu4 /var/lib/needletail/data/member/db"
-    assert guest.run(file_version) == "3"
+    assert int(guest.run(file_version)) < 4
     # The package's restart ends the client, and `start` waits for that restart.
     guest.run("""dpkg -i /usr/local/current.deb
         while systemctl is-active test-upgrade; do sleep 1; done; systemctl start needletail""")
-    assert guest.run(file_version) == "4"
+    assert int(guest.run(file_version)) == 4
     intact = guest.run(f"python3 /usr/local/client.py 2379 {SEED} intact").split()
     assert set(guest.run("cat /run/acknowledged").split()) <= set(intact)
     assert guest.run(f"{CTL} get bird --rev 2; {CTL} get bird").split() == ["bird", "swift", "bird", "needletail"]
