@@ -59,8 +59,12 @@ struct LatestScan: ~Copyable, RangeScan {
   mutating func next(_ entry: inout ScanEntry) throws(MVCCError) -> Bool {
     try budget.take()
     guard steps ? try cursor.step() : try start() else { return false }
+    // The key comes first, because a value beyond the range may be on the disk.
+    if !end.takeKnown() {
+      let key = try cursor.name
+      guard end.admits(key, at: cursor, range) else { return false }
+    }
     let (key, record) = try cursor.pair
-    guard end.admits(key, at: cursor, range) else { return false }
     entry.key = key
     entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     return true
@@ -92,8 +96,9 @@ struct DescendingScan: ~Copyable, RangeScan {
     let found = isStarted ? try cursor.stepBack() : try cursor.enter(range, descends: true, entriesMax)
     isStarted = true
     guard found else { return false }
-    let (key, record) = try cursor.pair
+    let key = try cursor.name
     guard range.isFromLower(key) else { return false }
+    let record = try cursor.record
     entry.key = key
     entry.fields = UnsafeRawBufferPointer(rebasing: record[(try VersionHeader.size(of: record))...])
     return true

@@ -77,6 +77,26 @@ extension WriteBatch {
     }
   }
 
+  @Test(arguments: [false, true]) func aRangeNeedsNoValueBeyondItsEnds(descends: Bool) throws {
+    var out = OutBuffer()
+    defer { out.free() }
+    let view = fixture.reader.pin()
+    let residency = try #require(ResidencyGuard(view))
+    evict()
+    // Only the keys on either side of this range have values of several pages.
+    try withSpans([keys[701], keys[707]]) { bounds in
+      var (query, needed) = (RangeQuery(key: bounds[0], rangeEnd: bounds[1]), [Int]())
+      query.order = descends ? .descend : .none
+      while (try? fixture.store.range(residency.guarded(view), query, into: &out)) == nil {
+        let missing = try #require(residency.missing)
+        needed.append(missing.count)
+        view.load([missing])
+        residency.forget()
+      }
+      #expect(needed.max() == 1)
+    }
+  }
+
   @Test(arguments: [false, true]) func requestedEditsReadLittleMore(deletes: Bool) throws {
     let edits = scattered.map { deletes ? Fixture.delete($0, [], true) : Fixture.put($0, [1], 0, true, false, false) }
     var out = OutBuffer()
