@@ -29,7 +29,8 @@ struct LostWriteTests {
       }
     }
     var reasons: Set<CorruptionReason> = []
-    for commit in 0..<9 {
+    // With a few seeds, the first commits overwrite no page that has a valid older version.
+    for commit in 0..<40 where commit < 9 || !reasons.contains(.stale) {
       before = [:]
       try edit(database, entries: commit == 0 ? 60 : 1 + random.below(commit % 3 == 0 ? 12 : 2), &random)
       guard commit > 3 else { continue }
