@@ -137,7 +137,7 @@ quick: ## Build in debug mode and run the fast unit tests; installs nothing (FIL
 
 # Debian packages are installed before the stages start, because sudo may need the terminal.
 test: ## Run the tests for every commit: unit tests, C, Python, released data and one end-to-end test of each feature (PARTS="names": only those)
-	@[ -n "$(PARTS)" ] || echo "make test: about 12 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
+	@[ -n "$(PARTS)" ] || echo "make test: about 20 minutes on two cores from a clean clone, most of them for the build. Logs: .build-logs"
 	@$(prepare-tests)
 	@TEST_TIER=$(if $(SELECTED),all,short) .ci/stages --only '$(PARTS)' --jobs 3 $@ build-tests deps-basic build-test-lib:build-tests,deps-basic \
 	  test-unit:build-tests,deps-basic test-smoke:build-test-lib test-lib:build-test-lib test-python:build-test-lib \
